@@ -150,6 +150,54 @@ defmodule FerricStore.Cluster do
   @spec abort_split(keyword()) :: outcome()
   defdelegate abort_split(options \\ []), to: Split, as: :abort
 
+  @doc """
+  Makes a group without slots of new nodes that are running with empty data directories. The option
+  `:confirm` is as for `split/2`.
+  """
+  @spec add_group([String.t()], keyword()) :: outcome()
+  defdelegate add_group(nodes, options \\ []), to: FerricStore.Cluster.NewGroup, as: :add
+
+  @doc """
+  Moves slots, such as `"100-199,5000"`, to the group with this ID. Further options:
+
+    * `:rate` - the limit of the copy in MiB per second, or 0 for none. Default: 128
+    * `:confirm` - a function that is called after the plan has been reported, and returns whether
+      to carry it out
+    * `:dry_run` - only report the plan
+  """
+  @spec move(String.t(), non_neg_integer(), keyword()) :: outcome()
+  defdelegate move(slots, group, options \\ []), to: FerricStore.Cluster.Move, as: :run
+
+  @doc "Waits for the moves that have begun. The option `:rate` changes their rate."
+  @spec await_moves(keyword()) :: outcome()
+  defdelegate await_moves(options \\ []), to: FerricStore.Cluster.Move, as: :await
+
+  @doc "Gives up a move that has not handed over its slots yet."
+  @spec abort_move(keyword()) :: outcome()
+  defdelegate abort_move(options \\ []), to: FerricStore.Cluster.Move, as: :abort
+
+  @doc """
+  Moves slots until the groups have about as many bytes each, or with `by: :load` as many commands.
+  It takes the options of `move/3`.
+  """
+  @spec rebalance(keyword()) :: outcome()
+  defdelegate rebalance(options \\ []), to: FerricStore.Cluster.Rebalance, as: :run
+
+  @doc """
+  Moves the slots of a group to the others, and removes it. It takes the options of `move/3`, and
+  `force: true` for a group without slots whose nodes are gone.
+  """
+  @spec remove_group(non_neg_integer(), keyword()) :: outcome()
+  defdelegate remove_group(group, options \\ []), to: FerricStore.Cluster.Rebalance
+
+  @doc """
+  Returns the keys, bytes and commands per second of each slot that has any. It reads the names of
+  all keys.
+  """
+  @spec slot_stats(keyword()) ::
+          {:ok, [FerricStore.Cluster.SlotStats.row()]} | {:error, String.t()}
+  defdelegate slot_stats(options \\ []), to: FerricStore.Cluster.SlotStats, as: :rows
+
   @doc "Turns the refusal of commands that a split would refuse on or off."
   @spec strict(boolean(), keyword()) :: outcome()
   defdelegate strict(on?, options \\ []), to: Split

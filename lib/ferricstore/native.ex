@@ -195,6 +195,57 @@ defmodule FerricStore.Native do
   @spec group_violations(cluster_node()) :: {non_neg_integer(), [map()]}
   defnif group_violations(node)
 
+  @doc "The IDs of the groups that have been removed, and whether slots have moved."
+  @spec group_history(cluster_node()) :: {[non_neg_integer()], boolean()}
+  defnif group_history(node)
+
+  @doc "On the leader of group 0: the ID of a new group, and the contents of its first store."
+  @spec group_reserve(cluster_node(), pos_integer()) ::
+          {:ok, {pos_integer(), binary()}} | {:error, String.t()}
+  defnif group_reserve(node, origin)
+
+  @doc "On a node without a cluster: forms one of the named nodes, with that store."
+  @spec group_found(cluster_node(), [String.t()], binary()) :: {:ok, :ok} | {:error, String.t()}
+  defnif group_found(node, names, contents)
+
+  @doc "Takes a step of this leader's move, given the reply to its last request."
+  @spec move_step(cluster_node(), {:ok, binary()} | {:error, String.t()}) ::
+          {:wait, non_neg_integer()} | {:send, non_neg_integer(), binary(), pos_integer()}
+  defnif move_step(node, reply)
+
+  @doc "The reply to a request of another group's `move_step/2`."
+  @spec move_answer(cluster_node(), binary()) :: {:ok, binary()} | {:error, String.t()}
+  defnif move_answer(node, request)
+
+  @doc "What this leader's move is doing, and a number that changes while it makes progress."
+  @spec move_progress(cluster_node()) :: {String.t(), non_neg_integer()}
+  defnif move_progress(node)
+
+  @doc "The moves that even out groups by the weights of their slots, or that empty one."
+  @spec move_plan(
+          [{non_neg_integer(), [non_neg_integer()]}],
+          [{non_neg_integer(), non_neg_integer()}],
+          non_neg_integer(),
+          non_neg_integer() | nil
+        ) :: [{non_neg_integer(), non_neg_integer(), String.t()}]
+  defnif move_plan(groups, weights, min_total, leaving)
+
+  @doc "On a leader: continues the measurement of its slots that has this ID."
+  @spec slot_sizes(cluster_node(), pos_integer()) :: {:ok, tuple()} | {:error, String.t()}
+  defnif slot_sizes(node, id)
+
+  @doc "The slots for which this node has executed commands, with their number."
+  @spec slot_commands(cluster_node()) :: [{non_neg_integer(), pos_integer()}]
+  defnif slot_commands(node)
+
+  @doc "The slots in a text of ranges, in ascending order."
+  @spec slots_parse(String.t()) :: {:ok, [non_neg_integer()]} | {:error, String.t()}
+  defnif slots_parse(text)
+
+  @doc "Slots as a text of ranges."
+  @spec slots_format([non_neg_integer()]) :: String.t()
+  defnif slots_format(slots)
+
   @doc "Closes the engine of a cluster node's store. Its handle, sessions and listeners stay."
   @spec close_engine(store()) :: :ok | {:error, open_error()}
   defnif close_engine(store)

@@ -310,6 +310,63 @@ def split_again(archive, moment, before, settings):
     check("a restore does not mix the two splits", "an earlier split" in refusal, True)
 
 
+def move_under_writes(node, keys, target):
+    """Returns when each round of writes began."""
+    client, began = node.client(), []
+    slots = ["--slots", f"{CHILD}-16383", "--to", str(target), "--rate", "1", "--yes"]
+    command = [PROGRAM, "cluster", "move", *slots]
+    with subprocess.Popen(command, env=node.env, stdout=subprocess.DEVNULL) as move:
+        while move.poll() is None:
+            began.append(time.time())
+            client.pipeline([("SET", key, began[-1]) for key in keys])
+    check("the move ends", move.returncode, 0)
+    return began
+
+
+def check_moment(archive, moment, began, keys, count):
+    """A restore has each key once, with the last write that was complete by then, or the next."""
+    directory, found = f"{WORK}/at-{moment}", []
+    tool("restore", "--to", moment, archive, directory)
+    servers = [Server(PROGRAM, str(it)).launch() for it in sorted(Path(directory).iterdir())]
+    for server in servers:
+        found += contents(server.connect()).items()
+        server.kill()
+    check(f"each key is in one group at {moment}", (len(found), len(dict(found))), (count, count))
+    oldest = [it for it in began if it < moment][-2]
+    stale = [key for key in keys if not oldest <= float(dict(found)[0, key]) <= moment]
+    check("they have the values of that time", stale, [])
+
+
+def across_moves():
+    archive = f"{WORK}/archive"
+    settings = {"archive": archive, "archive_interval_ms": 100}
+    first = Node("first", **settings).launch()
+    second = Node("second", **settings).join(first)
+    client, keys = first.connect(), [f"written:{number}" for number in range(8)]
+    client.pipeline([("SET", f"fixed:{number}", "x" * 20_000) for number in range(200)])
+    tool("cluster", "add-group", second.spec, "--yes", node=first)
+    for node in (first, second):
+        await_archive(node)
+    moves = [move_under_writes(first, keys, target) for target in (1, 0, 1)]
+    for node in (first, second):
+        await_archive(node)
+    check_tools(first, contents(client))
+    tool("cluster", "remove-group", 1, "--yes", node=first)
+    second.kill()
+    await_archive(first)
+    latest = contents(client)
+    first.kill()
+
+    for began in moves[:2]:
+        for moment in range(int(began[1]) + 1, int(began[-1]) + 1):
+            check_moment(archive, moment, began, keys, len(latest))
+    tool("restore", archive, f"{WORK}/latest")
+    check("a removed group is not restored", os.listdir(f"{WORK}/latest"), ["group-0"])
+    single = Server(PROGRAM, f"{WORK}/latest/group-0").launch()
+    check("the first group has all data", contents(single.connect()), latest)
+    single.kill()
+
+
 def write_until(stop, source):
     """Random writes, each to the master that a redirect names."""
     choices, clients = random.Random(seed()), {it.port: it.client() for it in source}
@@ -406,6 +463,6 @@ def from_a_redis_cluster():
         process.kill()
 
 
-{"split": across_a_split, "migration": from_a_redis_cluster}[SCENARIO]()
+{"split": across_a_split, "moves": across_moves, "migration": from_a_redis_cluster}[SCENARIO]()
 shutil.rmtree(WORK)
 print("group operations: all checks passed")

@@ -16,17 +16,6 @@ defmodule FerricStore.ClusterGroupsTest do
     %{old: old, new: new, first: first, second: second, directory: directory}
   end
 
-  # Returns the outcome and the output of `ferricstore cluster`.
-  defp cluster(node, arguments) do
-    code = """
-    {:ok, output} = StringIO.open("")
-    outcome = FerricStore.Cluster.Commands.run(arguments, &IO.write(output, &1))
-    {outcome, StringIO.flush(output)}
-    """
-
-    run(node, code, arguments: arguments)
-  end
-
   defp start_serving(directory, listed, options \\ []) do
     node = start_node(directory, hd(String.split(listed, ":")), [listed], options)
     call(node, FerricStore.Store, :await, [FerricStore])
@@ -42,8 +31,7 @@ defmodule FerricStore.ClusterGroupsTest do
 
   defp command(node, arguments), do: call(node, FerricStore, :command, [arguments])
 
-  test "a split needs a trial of strict mode and a valid plan, and then cannot be undone",
-       nodes do
+  test "a split needs a trial of strict mode and a valid plan, and keeps that mode on", nodes do
     %{old: old, new: new, second: second} = nodes
     assert :ok = call(old, FerricStore, :mset, [for(n <- 1..200, do: {"key:#{n}", "#{n}"})])
     assert :ok = command(old, ~w(RENAME key:1 key:0))

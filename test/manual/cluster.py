@@ -177,8 +177,22 @@ def sharding(network: Network, pages: dict[str, Page]) -> None:
 
     new = [Node(network, pages) for _ in range(3)]
     for node in new:
-        node.configure(f"FERRICSTORE_CLUSTER_NODES+=,{node.name}")
+        node.configure(f"FERRICSTORE_CLUSTER_NODES+=,{','.join(it.name for it in new)}")
         node.start()
+    add, resume, change_rate, abort = page.section("Add a group") + page.section("Move slots")[1:]
+    move, [remove] = page.section("Move slots")[0], page.section("Remove a group")
+    dry_run, rebalance, per_slot = page.section("Rebalance")
+    for example in (add, move, rebalance, remove):
+        example.text = f"echo y | {example.text}"
+    shell.run(add, move, resume, change_rate)
+    shell.expect(abort, "no move is in progress", status=1)
+    shell.run(dry_run, rebalance, per_slot)
+    expect_service(old + new)
+    shell.run(remove)
+    for node in new:
+        node.erase()
+        node.start()
+
     split, resume, abort = page.section("Split a group")
     split.text = f"echo y | {split.text}"
     shell.run(split, resume)
@@ -236,7 +250,7 @@ def upgrade(network: Network, pages: dict[str, Page]) -> None:
         restart(node, RELEASE)
     first.shell.expect(http_get("/metrics"), "\nferricstore_cluster_version 2\n")
     first.shell.run(finalize)
-    first.shell.poll(http_get("/metrics") + " | grep -x 'ferricstore_cluster_version 3'")
+    first.shell.poll(http_get("/metrics") + " | grep -x 'ferricstore_cluster_version 4'")
     expect_service(nodes)
     first.stop()
     first.server.expect(f"'{PREVIOUS_RELEASE}/bin/ferricstore' start", "cannot start", status=1)

@@ -116,6 +116,18 @@ defmodule FerricStore.Test.ClusterNodes do
   def run(node, code, binding \\ []),
     do: node |> call(Code, :eval_string, [code, binding]) |> elem(0)
 
+  @doc "Returns the outcome and the output of `ferricstore cluster` on a node."
+  @spec cluster(pid(), [String.t()]) :: {FerricStore.Cluster.outcome(), String.t()}
+  def cluster(node, arguments) do
+    code = """
+    {:ok, output} = StringIO.open("")
+    outcome = FerricStore.Cluster.Commands.run(arguments, &IO.write(output, &1))
+    {outcome, StringIO.flush(output)}
+    """
+
+    run(node, code, arguments: arguments)
+  end
+
   @doc "Calls a function on a node, in a new process."
   @spec call(pid(), module(), atom(), [term()]) :: term()
   def call(node, module, function, arguments),

@@ -81,24 +81,25 @@ def rolling(upgrade: Upgrade) -> None:
     cluster.restart(first, new)
     fail_over_to(cluster, load, first)
     cluster.restart(second, new)
-    if upgrade.raises_format:
+    if upgrade.raises_version:
         assert last.name in first.run("cluster", "finalize", "--timeout", 5, status=1)
     fail_over_to(cluster, load, last)
     last.stop()
-    if upgrade.raises_format:
+    if upgrade.raises_version:
         load.writers[first].await_rounds()
         assert last.name in first.run("cluster", "finalize", "--timeout", 5, status=1)
     cluster.await_caught_up(last.launch_as(new))
     load.check(cluster.describe())
-    if not upgrade.raises_format:
+    if not upgrade.raises_version:
         return
 
     pages = page_records(cluster)
     assert pages == 0 or old.cluster_version > 1, pages
     finalize(upgrade, cluster)
     load.check("finalized")
-    wanted = pages + MIN_CONVERTED_PAGES
-    wait_until("values get pages", lambda: page_records(cluster) > wanted, POLL_INTERVAL_S)
+    if upgrade.raises_format:
+        wanted = pages + MIN_CONVERTED_PAGES
+        wait_until("values get pages", lambda: page_records(cluster) > wanted, POLL_INTERVAL_S)
     cluster.kill()
     assert {disk_format(store) for store in stores_of(cluster)} == {new.disk_format}
     first.expect_refusal(old, "MEMBER" if old.cluster_version == 1 else "version")
@@ -160,7 +161,7 @@ def snapshots(upgrade: Upgrade) -> None:
     cluster.restart(upgraded, old)
     expect_restore(old)
     cluster.roll_to(new)
-    if upgrade.raises_format:
+    if upgrade.raises_version:
         finalize(upgrade, cluster)
     load.check(cluster.describe())
     verify_bulk(cluster.leader(), bulk)

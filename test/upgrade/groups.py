@@ -40,7 +40,9 @@ def check_features(node: Node, other: Node, number: int) -> None:
 
 
 def rolling(upgrade: Upgrade) -> None:
-    """The old release splits. One node of each group at a time is upgraded, and rolled back."""
+    """The old release splits. One node of each group at a time is upgraded, and rolled back.
+    After `finalize`, slots move.
+    """
     first, second = start_groups(upgrade)
     load = Load(upgrade, first.nodes + second.nodes)
     routes = [
@@ -63,3 +65,12 @@ def rolling(upgrade: Upgrade) -> None:
             for node, other in routes:
                 number += 1
                 check_features(node, other, number)
+
+    operator, move = first.nodes[0], ("cluster", "move", "--yes", "--slots", "1-9000", "--to")
+    assert "finalize" in operator.run(*move, 8192, status=1)
+    operator.run("cluster", "finalize")
+    operator.run(*move, 8192)
+    load.check("after a move")
+    operator.run("cluster", "remove-group", 8192, "--yes")
+    load.check("after the second group's removal")
+    check_features(operator, first.nodes[1], number + 1)

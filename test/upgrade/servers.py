@@ -163,6 +163,10 @@ class Upgrade:
     def raises_format(self) -> bool:
         return self.old.disk_format < self.new.disk_format
 
+    @property
+    def raises_version(self) -> bool:
+        return self.old.cluster_version < self.new.cluster_version
+
     def server(self, name: str, **settings: object) -> Node:
         node = Node(self.old, self.directory / name, **settings)
         self.cleanup.callback(node.kill)

@@ -4,12 +4,12 @@ defmodule FerricStore.Cluster.Commands do
   """
 
   alias FerricStore.Cluster
-  alias FerricStore.Cluster.{Repair, Report, Split}
+  alias FerricStore.Cluster.{Repair, Report, SlotStats, Split}
   alias FerricStore.REST.JSON
 
   @usage """
   usage: ferricstore cluster COMMAND
-    status [--json]              show every node's role, version, lag and disk
+    status [--json] [--per-slot] show every node's role, version, lag and disk
     add NAME@HOST[:PORT]         add a node that runs with an empty data directory
     replace NAME                 replace a member that has lost its data
     remove NAME                  remove a member
@@ -20,6 +20,16 @@ defmodule FerricStore.Cluster.Commands do
     split [--abort]              wait for a split that has begun, or give it up
     split --trim-rate KEYS_PER_SECOND
                                  change the rate of its trim, and wait for it
+    add-group NAME@HOST[:PORT]... [--yes]
+                                 make a group without slots of empty nodes
+    move --slots RANGES --to GROUP [--rate MIB_PER_SECOND] [--yes]
+                                 move slots to another group
+    move [--rate MIB_PER_SECOND | --abort]
+                                 wait for a move that has begun, or give it up
+    rebalance [--by bytes|load] [--dry-run] [--rate MIB_PER_SECOND] [--yes]
+                                 move slots until the groups are even
+    remove-group GROUP [--dry-run] [--rate MIB_PER_SECOND] [--yes] [--force]
+                                 move a group's slots to the others, and remove it
     bootstrap                    let empty nodes form a new cluster, if their settings forbid it
     meet NAME@HOST[:PORT]        join restored groups, given a node of another one
       [--force]
@@ -31,7 +41,8 @@ defmodule FerricStore.Cluster.Commands do
   """
 
   @switches [json: :boolean, force: :boolean, users_from: :string, timeout: :integer] ++
-              [slots: :string, trim_rate: :integer, yes: :boolean, abort: :boolean]
+              [slots: :string, trim_rate: :integer, yes: :boolean, abort: :boolean] ++
+              [to: :integer, rate: :float, by: :string, dry_run: :boolean, per_slot: :boolean]
 
   @doc "Runs a command, and passes its output to `print`."
   @spec run([String.t()], (iodata() -> any())) :: Cluster.outcome()
@@ -49,6 +60,16 @@ defmodule FerricStore.Cluster.Commands do
 
   defp run(["status"], options, print) when options == %{json: true},
     do: output(print, [json(Report.summarize(Report.overview())), "\n"])
+
+  defp run(["status"], %{per_slot: true} = options, print)
+       when options in [%{per_slot: true}, %{per_slot: true, json: true}] do
+    with {:ok, rows} <- Cluster.slot_stats() do
+      if options[:json],
+        do:
+          output(print, [json(Map.put(Report.summarize(Report.overview()), :slots, rows)), "\n"]),
+        else: output(print, [Report.text(Report.overview()), SlotStats.text(rows)])
+    end
+  end
 
   defp run(["scrub"], options, print) when options == %{}, do: Repair.scrub(&print.([&1, "\n"]))
 
@@ -80,7 +101,46 @@ defmodule FerricStore.Cluster.Commands do
   defp change(["meet", node]), do: {[:timeout, :force], &Cluster.meet(node, &1)}
   defp change(["split"]), do: {[:timeout, :abort, :trim_rate], &resume_split/1}
   defp change(["split" | nodes]), do: {[:timeout, :slots, :trim_rate, :yes], &split(nodes, &1)}
+  defp change(["move"]), do: {[:timeout, :slots, :to, :rate, :yes, :abort], &move/1}
+
+  defp change(["add-group" | nodes]),
+    do: {[:timeout, :yes], &Cluster.add_group(nodes, asking(&1, "Add the group?"))}
+
+  defp change(["rebalance"]), do: {[:timeout, :by, :dry_run, :rate, :yes], &rebalance/1}
+
+  defp change(["remove-group", group]),
+    do: {[:timeout, :dry_run, :rate, :yes, :force], &remove_group(Integer.parse(group), &1)}
+
   defp change(_unknown), do: nil
+
+  defp move(options) do
+    case Keyword.split(options, [:slots, :to, :abort]) do
+      {[], rest} ->
+        Cluster.await_moves(Keyword.delete(rest, :yes))
+
+      {[abort: true], rest} ->
+        if rest[:rate],
+          do: {:error, "--abort takes no --rate"},
+          else: Cluster.abort_move(Keyword.delete(rest, :yes))
+
+      {given, rest} ->
+        case Enum.sort(given) do
+          [slots: slots, to: id] -> Cluster.move(slots, id, asking(rest, "Move the slots?"))
+          _other -> {:error, "give --slots and --to, or --abort alone"}
+        end
+    end
+  end
+
+  defp rebalance(options) do
+    options = Keyword.update(options, :by, :bytes, &%{"bytes" => :bytes, "load" => :load}[&1])
+    Cluster.rebalance(asking(options, "Move the slots?"))
+  end
+
+  defp remove_group({id, ""}, options),
+    do: Cluster.remove_group(id, asking(options, "Remove the group?"))
+
+  defp remove_group(_other, _options),
+    do: {:error, "name the group by its ID; see `cluster status`"}
 
   defp resume_split(options) do
     {abort?, options} = Keyword.pop(options, :abort, false)
@@ -92,13 +152,15 @@ defmodule FerricStore.Cluster.Commands do
     end
   end
 
-  defp split(nodes, options) do
+  defp split(nodes, options), do: Cluster.split(nodes, asking(options, "Split the group?"))
+
+  defp asking(options, question) do
     {yes?, options} = Keyword.pop(options, :yes, false)
-    Cluster.split(nodes, if(yes?, do: options, else: [confirm: &confirm/0] ++ options))
+    if yes?, do: options, else: [confirm: fn -> confirm(question) end] ++ options
   end
 
-  defp confirm do
-    answer = IO.gets("Split the group? [y/N] ")
+  defp confirm(question) do
+    answer = IO.gets("#{question} [y/N] ")
     is_binary(answer) and String.downcase(String.trim(answer)) in ["y", "yes"]
   end
 

@@ -5,7 +5,7 @@ defmodule FerricStore.Cluster.Groups do
   """
 
   alias FerricStore.{Cluster, Native, Store}
-  alias FerricStore.Cluster.{Membership, Peers, Report, SplitPlan, Splitter}
+  alias FerricStore.Cluster.{Membership, NewGroup, Peers, Report, SplitPlan, Splitter}
 
   @typedoc "A group, as this node's map has it."
   @type group :: %{
@@ -14,6 +14,7 @@ defmodule FerricStore.Cluster.Groups do
           slots: String.t(),
           slot_count: non_neg_integer(),
           tag: non_neg_integer(),
+          handovers: non_neg_integer(),
           leader: String.t() | nil,
           members: [{name :: String.t(), address :: String.t()}]
         }
@@ -37,6 +38,7 @@ defmodule FerricStore.Cluster.Groups do
           strict: boolean(),
           trimming: boolean(),
           split: %{phase: atom(), slots: String.t(), nodes: [String.t()]} | nil,
+          move: %{to: non_neg_integer(), slots: String.t(), handed_over: boolean()} | nil,
           state: String.t()
         }
 
@@ -49,7 +51,7 @@ defmodule FerricStore.Cluster.Groups do
       status = Cluster.status()
       members = [{status.name, ""} | Enum.map(status.peers, &{&1.name, &1.address})]
       group = %{id: 0, epoch: 0, slots: "0-#{@slots - 1}", slot_count: @slots, tag: status.tag}
-      [Map.merge(group, %{leader: status.leader, members: Enum.sort(members)})]
+      [Map.merge(group, %{leader: status.leader, members: Enum.sort(members), handovers: 0})]
     end
   end
 
@@ -64,6 +66,24 @@ defmodule FerricStore.Cluster.Groups do
       do: Peers.call_leader({:groups, request}),
       else: call_other(group, {:leader, group.tag, {:groups, request}})
   end
+
+  @doc "Like `call/2`, for the group with this ID."
+  @spec call_id(non_neg_integer(), term()) :: term() | {:not_yet, String.t()}
+  def call_id(id, request) do
+    case Enum.find(list(), &(&1.id == id)) do
+      nil -> {:not_yet, "this node knows no group #{id}"}
+      group -> call(group, request)
+    end
+  end
+
+  @doc "The slots in the ranges of a group or a move."
+  @spec slots(String.t()) :: [non_neg_integer()]
+  def slots(""), do: []
+  def slots(ranges), do: with({:ok, slots} <- Native.slots_parse(ranges), do: slots)
+
+  @doc "Whether a group with this record refuses commands that span slots."
+  @spec strict?(map()) :: boolean()
+  def strict?(record), do: record.strict or record.slots != "0-#{@slots - 1}"
 
   defp call_other(group, request) do
     members = Enum.sort_by(group.members, fn {name, _address} -> name != group.leader end)
@@ -101,21 +121,39 @@ defmodule FerricStore.Cluster.Groups do
         known
         |> Map.merge(Map.take(leader, [:leader, :keys, :bytes, :disk_bytes]))
         |> Map.merge(%{ready: not record.inherited, split: split, state: state(leader)})
-        |> Map.merge(%{strict: record.strict or record.epoch > 0, trimming: record.trim != nil})
+        |> Map.merge(%{strict: strict?(record), trimming: record.trim != nil, move: move(record)})
 
       {_failure, reason} ->
         known
         |> Map.merge(%{leader: nil, keys: nil, bytes: nil, disk_bytes: nil, split: nil})
-        |> Map.merge(%{ready: false, strict: group.epoch > 0, trimming: false})
+        |> Map.merge(%{
+          ready: false,
+          strict: group.slot_count < @slots,
+          trimming: false,
+          move: nil
+        })
         |> Map.put(:state, "UNREACHABLE: #{reason}")
     end
   end
+
+  defp move(%{outgoing: %{} = move}),
+    do: %{to: move.target, slots: move.slots, handed_over: move.handed_over}
+
+  defp move(_record), do: nil
 
   @doc "What a group's leader has described, in a few words."
   @spec state(map()) :: String.t()
   def state(%{record: %{inherited: true}}), do: "waiting for its slots"
   def state(%{disk: disk}) when disk != :healthy, do: "its leader's disk is #{disk}"
   def state(%{record: %{split: %{}}, step: step}), do: "splitting: #{step}"
+
+  def state(%{record: %{outgoing: %{} = move}, step: step}),
+    do: "moving #{move.slots} to group #{move.target}: #{step}"
+
+  def state(%{record: %{incoming: {source, slots}}}),
+    do: "receiving #{slots} from group #{source}"
+
+  def state(%{record: %{closed: true}}), do: "being removed"
   def state(%{record: %{trim: %{deleted: keys}}}), do: "trimming: #{keys} keys deleted"
   def state(_leader), do: "ready"
 
@@ -181,13 +219,28 @@ defmodule FerricStore.Cluster.Groups do
       sizes = %{
         keys: figures[:keys],
         bytes: figures[:data_bytes],
-        disk_bytes: figures[:disk_bytes]
+        disk_bytes: figures[:disk_bytes],
+        max_memory: figures[:max_memory]
       }
 
-      {step, mark} = Splitter.progress()
-      %{name: name, disk: disk} = Cluster.status()
-      leader = %{leader: name, disk: disk, record: record, step: step, mark: mark}
-      {:ok, Map.merge(sizes, leader)}
+      {step, mark} =
+        if record.outgoing, do: Native.move_progress(Cluster.node()), else: Splitter.progress()
+
+      status = Cluster.status()
+      {:ok, settings} = answer(:settings)
+
+      {:ok,
+       Map.merge(sizes, %{
+         leader: status.name,
+         disk: status.disk,
+         cluster_version: status.cluster_version,
+         learners: for(%{voter: false, name: name} <- status.members, do: name),
+         durability: Cluster.conditions().durability,
+         settings: settings,
+         record: record,
+         step: step,
+         mark: mark
+       })}
     end
   end
 
@@ -225,6 +278,20 @@ defmodule FerricStore.Cluster.Groups do
   def answer(:users), do: {:ok, Native.catalog_items(Store.handle(FerricStore))}
   def answer(:view), do: {:ok, {Cluster.status().tag, Native.group_list(Cluster.node())}}
   def answer({:plan, split}), do: SplitPlan.make(split)
+  def answer({:move, request}), do: Native.move_answer(Cluster.node(), request)
+  def answer({:check_new_nodes, nodes}), do: NewGroup.check(nodes)
+  def answer({:found, names, contents}), do: Native.group_found(Cluster.node(), names, contents)
+
+  def answer({:reserve, origin}),
+    do:
+      with({:error, reason} <- Native.group_reserve(Cluster.node(), origin), do: failure(reason))
+
+  def answer({:slot_sizes, id}),
+    do: with({:error, reason} <- Native.slot_sizes(Cluster.node(), id), do: failure(reason))
+
+  def answer(:slot_commands),
+    do: {:ok, {Cluster.status().name, Native.slot_commands(Cluster.node())}}
+
   def answer(:finalize), do: Membership.finalize(timeout: 30_000)
 
   def answer({:change, change}) do

@@ -42,14 +42,14 @@ defmodule FerricStore.Cluster.Meeting do
          original = Enum.find(theirs, &(&1.id == id and not Groups.own?(&1))),
          :ok <- if(original, do: check_original(original, force?), else: :ok),
          {:ok, map} <- ask(peer, {:exchange, ""}),
-         {:ok, merged} <- merge(peer, map, original),
+         {:ok, merged} <- merge(peer, map, force? or original != nil),
          {:ok, _map} <- ask(peer, {:exchange, merged}),
          do: :ok
   end
 
-  defp merge(_peer, map, nil), do: Native.group_exchange(Cluster.node(), map)
+  defp merge(_peer, map, false = _takes_over?), do: Native.group_exchange(Cluster.node(), map)
 
-  defp merge(peer, map, _original) do
+  defp merge(peer, map, true) do
     with {:ok, users} <- ask(peer, :users),
          {:ok, merged} <- Peers.call_leader({:groups, {:take_over, map, users}}),
          do: Native.group_exchange(Cluster.node(), merged)

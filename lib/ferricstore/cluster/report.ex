@@ -108,27 +108,44 @@ defmodule FerricStore.Cluster.Report do
     "#{summary(own)}#{unfinalized}#{changing}#{table(overview)}#{groups_table(overview.groups)}"
   end
 
-  defp groups_table([%{slot_count: 16_384, split: nil, epoch: 0}]), do: ""
+  defp groups_table([%{slot_count: 16_384, split: nil, own: true}]), do: ""
   defp groups_table([]), do: ""
 
   defp groups_table(groups) do
     rows =
       for group <- groups do
         id = "#{group.id}#{if group.own, do: "*"}"
-        cells = [id, group.slots, group.keys, group.bytes, group.leader]
+
+        cells = [
+          id,
+          if(group.slots != "", do: group.slots),
+          group.keys,
+          group.bytes,
+          group.leader
+        ]
+
         Enum.map(cells ++ [Enum.join(group.members, ","), group.state], &to_string(&1 || "-"))
       end
 
     unknown = 16_384 - Enum.sum(Enum.map(groups, & &1.slot_count))
     hint = if unknown > 0, do: "#{unknown} slots have NO KNOWN GROUP; run `cluster meet`\n"
-    "\n#{align([@groups_header | rows])}#{hint}"
+
+    removed? =
+      not Enum.any?(groups, & &1.own) and elem(Native.group_history(Cluster.node()), 0) != []
+
+    outside =
+      if removed?, do: "this node belongs to none of them; if its group is removed, stop it\n"
+
+    "\n#{align([@groups_header | rows])}#{hint}#{outside}"
   end
 
   @doc "The nodes as a table."
   @spec table(overview()) :: String.t()
   def table(%{nodes: nodes}), do: align([@header | Enum.map(nodes, &cells/1)])
 
-  defp align(rows) do
+  @doc "Rows of cells as a table."
+  @spec align([[String.t()]]) :: String.t()
+  def align(rows) do
     widths =
       Enum.zip_with(rows, fn column -> column |> Enum.map(&String.length/1) |> Enum.max() end)
 

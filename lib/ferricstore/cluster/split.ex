@@ -29,13 +29,17 @@ defmodule FerricStore.Cluster.Split do
     end
 
     with {:ok, %{record: record}} <- Membership.repeat([], describe) do
-      print.("strict mode is #{if record.strict or record.epoch > 0, do: "on", else: "off"}")
+      print.("strict mode is #{if Groups.strict?(record), do: "on", else: "off"}")
       Enum.each(violations(), print)
     end
   end
 
-  # Each node has counted those that it has executed, as a leader or in reads on a follower.
-  defp violations do
+  @doc """
+  Lists the commands that several groups refuse. Each node has counted those that it has executed,
+  as a leader or in reads on a follower.
+  """
+  @spec violations() :: [String.t()]
+  def violations do
     own = Cluster.status().name
     members = Groups.list() |> Enum.flat_map(& &1.members) |> Enum.uniq_by(&elem(&1, 0))
     peers = for {name, address} <- members, name != own, do: %{name: name, address: address}
@@ -80,7 +84,9 @@ defmodule FerricStore.Cluster.Split do
           resume(begun, rate, options)
 
         %{record: record, split: planned} ->
-          lines = SplitPlan.describe(plan) ++ if(record.epoch == 0, do: violations(), else: [])
+          lines =
+            SplitPlan.describe(plan) ++ if(record.slots == "0-16383", do: violations(), else: [])
+
           Enum.each(lines, &print(options, &1))
 
           with :ok <- confirm(plan, confirm),
@@ -142,7 +148,9 @@ defmodule FerricStore.Cluster.Split do
     end)
   end
 
-  defp parse_nodes(nodes) do
+  @doc "The names and addresses of nodes as an operator gives them."
+  @spec parse_nodes([String.t()]) :: {:ok, [{String.t(), String.t()}]} | {:error, String.t()}
+  def parse_nodes(nodes) do
     Enum.reduce_while(Enum.reverse(nodes), {:ok, []}, fn node, {:ok, parsed} ->
       case Membership.peer(node) do
         {:ok, peer} -> {:cont, {:ok, [{peer.name, peer.address} | parsed]}}
@@ -167,7 +175,7 @@ defmodule FerricStore.Cluster.Split do
 
   defp confirm(_plan, nil), do: :ok
 
-  defp confirm(%{record: %{strict: false, epoch: 0}}, _confirm),
+  defp confirm(%{record: %{strict: false, slots: "0-16383"}}, _confirm),
     do: {:error, "try the application with `cluster strict on` first, or add --yes"}
 
   defp confirm(_plan, confirm), do: check(confirm.(), "nothing was changed")

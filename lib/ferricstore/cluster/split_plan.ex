@@ -8,6 +8,7 @@ defmodule FerricStore.Cluster.SplitPlan do
 
   # As in native/cluster/src/configuration.rs.
   @max_nodes 15
+  @version_with_groups 3
   @mebibyte 1024 * 1024
   # The plan warns if one side has more than this share of the bytes.
   @uneven 0.8
@@ -32,24 +33,29 @@ defmodule FerricStore.Cluster.SplitPlan do
     with :ok <- check_finalized(leader),
          {:ok, kept, moved} <- measure(split),
          :ok <- check_size(leader, split.nodes),
-         :ok <- check_replicas(split.nodes),
-         :ok <- first_failure(split.nodes, &check_node(&1, leader)),
-         new =
-           conditions(for {name, address} <- split.nodes, do: %{name: name, address: address}),
-         own = Cluster.conditions(),
-         :ok <- first_failure(new, &check_conditions(&1, own, snapshot_bytes())) do
-      all = [{leader.name, own} | conditions(leader.peers)] ++ new
-
+         {:ok, warnings} <- check_new_nodes(split.nodes, leader, snapshot_bytes()) do
       plan = %{
         split: %{split | slots: moved.slots},
         count: moved.slot_count,
         voters: Enum.count(leader.members, & &1.voter),
         sides: {kept, moved},
-        warnings: warnings(all, own)
+        warnings: warnings
       }
 
       {:ok, Map.merge(parent, plan)}
     end
+  end
+
+  @doc "On a leader: checks the nodes of a new group that each receive so many bytes."
+  @spec check_new_nodes([{String.t(), String.t()}], map(), non_neg_integer()) ::
+          {:ok, warnings :: [String.t()]} | {:error | :not_yet, String.t()}
+  def check_new_nodes(nodes, leader, bytes) do
+    with :ok <- check_replicas(nodes, "the new group"),
+         :ok <- first_failure(nodes, &check_node(&1, leader)),
+         new = conditions(for {name, address} <- nodes, do: %{name: name, address: address}),
+         own = Cluster.conditions(),
+         :ok <- first_failure(new, &check_conditions(&1, own, bytes)),
+         do: {:ok, warnings([{leader.name, own} | conditions(leader.peers)] ++ new, own)}
   end
 
   defp measure(split) do
@@ -66,7 +72,7 @@ defmodule FerricStore.Cluster.SplitPlan do
   @spec check_finalized(map()) :: :ok | {:error, String.t()}
   def check_finalized(leader) do
     check(
-      leader.cluster_version == leader[:max_cluster_version],
+      leader.cluster_version >= @version_with_groups,
       "the cluster is not finalized; upgrade all nodes and run `cluster finalize`"
     )
   end
@@ -81,13 +87,14 @@ defmodule FerricStore.Cluster.SplitPlan do
     )
   end
 
-  # The new group would refuse every write to its slots.
-  defp check_replicas(nodes) do
+  @doc "Checks that a group of these nodes would not refuse every write to its slots."
+  @spec check_replicas(list(), String.t()) :: :ok | {:error, String.t()}
+  def check_replicas(nodes, group) do
     case Embedded.command(~w(CONFIG GET min-replicas-to-write), []) do
       %{"min-replicas-to-write" => text} ->
         check(
           length(nodes) > String.to_integer(text),
-          "min-replicas-to-write is #{text}, so the new group needs more nodes"
+          "min-replicas-to-write is #{text}, so #{group} needs more nodes"
         )
 
       # CONFIG may be a disabled command.
@@ -192,8 +199,7 @@ defmodule FerricStore.Cluster.SplitPlan do
       "a new group of #{names} takes #{plan.count} slots: #{split.slots}",
       describe_sides(plan[:sides], record.id),
       "each new node first receives all data, about #{mebibytes(plan.disk_bytes)} MiB on disk",
-      "afterwards a transaction, script or multi-key command needs keys of one slot, and groups " <>
-        "cannot be merged again",
+      "afterwards a transaction, script or multi-key command needs keys of one slot",
       "the change feed is then read per group, and each named consumer continues in both groups",
       Enum.map(
         (fewer || []) ++ uneven(plan[:sides]) ++ (plan[:warnings] || []),

@@ -1,7 +1,7 @@
 defmodule FerricStore.Cluster.Trimmer do
   @moduledoc """
-  While this node leads, deletes the keys that a split has given to another group, at the split's
-  rate. The position is in the group's record, so any later leader continues from there.
+  While this node leads, deletes the keys that a split or a move has given to another group, at a
+  limited rate. The position is in the group's record, so any later leader continues from there.
   """
 
   use GenServer

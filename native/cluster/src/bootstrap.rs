@@ -104,6 +104,15 @@ pub(crate) fn next_step_among_clusters(own: &mut Hello, others: &[&Hello]) -> St
     next_step(own, &partners.iter().collect::<Vec<_>>())
 }
 
+/// [`next_step`] as if the nodes with these sorted names listed only each other.
+pub(crate) fn next_step_among(names: &[String], own: &mut Hello, others: &[&Hello]) -> Step {
+    own.nodes = names.to_vec();
+    let partners = others.iter().filter(|other| names.contains(&other.name));
+    let partners: Vec<Hello> =
+        partners.map(|&partner| Hello { nodes: names.to_vec(), ..partner.clone() }).collect();
+    next_step(own, &partners.iter().collect::<Vec<_>>())
+}
+
 /// How `own` joins the cluster of `member` with an empty log, if it may.
 fn offer(member: &Hello, own: &Hello) -> Option<Step> {
     match &member.initial {
@@ -129,7 +138,8 @@ fn admission(member: &Hello, own: &Hello) -> String {
     } else {
         format!(
             "peer {peer} already belongs to a cluster; run `cluster replace {name}` if this node \
-             has lost its data, or `cluster add {name}` or `cluster split` if it is new"
+             has lost its data, or `cluster add {name}`, `cluster add-group` or `cluster split` if \
+             it is new"
         )
     }
 }

@@ -16,8 +16,11 @@ use sha2::{Digest, Sha256};
 pub const FIRST_VERSION: u32 = 1;
 /// The cluster version of release 8adf7f8a, which has added membership changes and disk format 5.
 pub const SECOND_VERSION: u32 = 2;
-/// The highest cluster version that this build supports. It has added disk format 6, and forks.
-pub const VERSION: u32 = 3;
+/// The cluster version of release 34875108, which has added disk format 6, and forks.
+pub const THIRD_VERSION: u32 = 3;
+/// The highest cluster version that this build supports. It lets slots move between groups, whose
+/// records and maps earlier releases cannot read.
+pub const VERSION: u32 = 4;
 /// The maximum size of a cluster, including learners.
 pub const MAX_NODES: usize = 15;
 /// The longest name or address of a node, in bytes.
@@ -147,6 +150,12 @@ pub struct Membership {
 impl Membership {
     pub(crate) fn new(identity: Identity, roster: Roster) -> Membership {
         Membership { identity, roster, horizon: 0, changes: Vec::new(), seed: 0, is_seeding: false }
+    }
+
+    /// Notes a new group's voters as promoted, so that a group of one waits for no second node.
+    pub(crate) fn note_promotion(&mut self, frame: FrameId, voters: Vec<u64>) {
+        let (learners, removed, context) = (Vec::new(), Vec::new(), self.roster.encode());
+        self.changes.push((frame, Change::Begin { voters, learners, removed, context }));
     }
 
     /// Reads the extension of MEMBER. `None` if it is empty or malformed.

@@ -89,6 +89,9 @@ pub enum Command {
     Recover,
     /// Lets this node form a new cluster without data, although its settings forbid that.
     Bootstrap,
+    /// Makes this node form a new cluster of these nodes, with the store that has been put into its
+    /// directory since it started.
+    Found(Vec<String>),
     /// Lets this node count toward a majority although its directory is a copy.
     AcceptCopy,
     /// Has these learners leave with the log as it is now, and form a cluster of their own. Does
@@ -108,6 +111,7 @@ impl std::fmt::Display for Command {
             Command::CheckFinalize | Command::Finalize => f.write_str("finalize"),
             Command::Recover => f.write_str("recover"),
             Command::Bootstrap => f.write_str("bootstrap"),
+            Command::Found(names) => write!(f, "form a group of {}", names.join(", ")),
             Command::AcceptCopy => f.write_str("accept a copy"),
             Command::Fork(names) => write!(f, "fork a group of {}", names.join(", ")),
         }

@@ -63,6 +63,11 @@ pub trait Caller {
         None
     }
 
+    /// The cursor at which a SCAN continues, given the one that the client has sent.
+    fn scan_cursor(&self, cursor: u64) -> u64 {
+        cursor
+    }
+
     /// Whether the user may run a command with these arguments and also read every key.
     fn reads_all_keys(&self, args: Args<'_>) -> bool;
 }

@@ -344,6 +344,9 @@ impl Eviction {
         events: &Events<'_>,
         key: &Key<'_>,
     ) -> Result<(), Fault> {
+        if access.is_mirrored(key.bytes) {
+            return Ok(());
+        }
         // While expiry is held, an expired victim has to be visible to be deleted.
         access.set_replaying(access.is_expiry_held());
         let deleted = Self::delete(access, key);

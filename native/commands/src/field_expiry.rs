@@ -259,6 +259,10 @@ fn remove_expired_fields(
     events: &Events<'_>,
     caller: Caller,
 ) -> Result<Option<u64>, Fault> {
+    // Its owner removes the fields. A scan finds the hash once it has changed hands.
+    if access.is_mirrored(key) {
+        return Ok(None);
+    }
     let now_ms = access.now_ms();
     let key = access.key(database, slot::shard_of(key, shards), key);
     let mut locked = access.acquire(&key)?;

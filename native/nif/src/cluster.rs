@@ -3,6 +3,7 @@
 mod announcer;
 mod groups;
 mod links;
+mod moves;
 mod operations;
 mod splits;
 mod status;
@@ -65,6 +66,10 @@ pub(crate) struct ClusterNode {
     /// Unlike `server`, it also finds one while the store is being reopened.
     latest: Mutex<Current>,
     driver: Mutex<Driver>,
+    moves: ferric_server::groups::Moves,
+    /// Held while the first store of a new group is written, which gets segments of this size.
+    founding: Mutex<()>,
+    segment_size: u64,
 }
 
 #[rustler::resource_impl]
@@ -341,6 +346,9 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
             let announcement = Announcement::read(&io, &data_dir, node.tag());
             let node = ClusterNode {
                 announcer: Mutex::new(announcement.map(|it| Announcer::start(&node, it))),
+                moves: Default::default(),
+                founding: Mutex::default(),
+                segment_size: options.segment_size,
                 node,
                 server,
                 links,

@@ -48,14 +48,18 @@ pub mod export {
     pub use crate::state::export::summary::{Error, Summary};
 }
 
-/// The groups of a sharded cluster: their splits, and their data directories.
+/// The groups of a sharded cluster: their splits and moves, and their data directories.
 pub mod groups {
     pub use crate::features::groups::map::{
         group_to_replace, load_group_map, merge_group_map, take_over_group,
     };
-    pub use crate::features::groups::record::{change_group, group_record, stored_group_record};
+    pub use crate::features::groups::moving::{MoveStep, Moves};
+    pub use crate::features::groups::record::{
+        change_group, check_change, group_record, stored_group_record,
+    };
+    pub use crate::features::groups::seed::{reserve_group, write_first_store};
     pub use crate::features::groups::start::{await_other_groups, load_reminder};
-    pub use crate::features::groups::survey::{Measurement, measure_slots};
+    pub use crate::features::groups::survey::{Measurement, Precision, measure_slots};
     pub use crate::features::groups::{tend_groups, trim::trim_group};
     pub use crate::state::groups::Groups;
     pub use crate::state::groups::listing::{describe, describe_directory, directory_name};

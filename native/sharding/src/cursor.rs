@@ -1,13 +1,24 @@
 //! The cursor of a SCAN over several groups.
 //!
-//! It names a slot, and is routed like a key of that slot. A group is scanned when the cursor
-//! reaches its lowest slot, and skipped at its other slots. That misses no key, whatever is split
-//! meanwhile: a group's slots only shrink, so it had the slots that the cursor then skips throughout
-//! its scan, and a new group whose lowest slot the cursor has passed was still part of an earlier
-//! one then.
+//! The groups are scanned in the order of their IDs. While only splits have happened, the cursor
+//! names a slot, and is routed like a key of that slot. A group is scanned when the cursor reaches
+//! its lowest slot, and skipped at its other slots. That misses no key, whatever is split meanwhile:
+//! a new group whose lowest slot the cursor has passed was still part of an earlier one then.
+//!
+//! A move can take a slot to a group that the scan has passed. So once the map
+//! [has moves](Map::has_moves), the cursor names a group's place in the map, and a count of
+//! moves and of added and removed groups. If the count has changed, the scan begins again. The
+//! source of a move that matters is yet to be asked, and answers only a node that knows of the move.
 
-use crate::map::Group;
+use crate::map::{Group, GroupId, MAX_GROUPS, Map};
 use crate::slots::SLOTS;
+
+/// The count of changes is kept modulo this. With the places, it leaves room for 3,584 IDs.
+const COUNTS: u64 = 100;
+/// Stands for the local cursor 0 in a cursor with a count, to tell that from one with a slot.
+const START: u64 = u64::MAX;
+/// A width that is longer than the number needs, which no other cursor has.
+const PACKED_START: u64 = 1;
 
 /// A store's cursor has a step in its low bits, then a range whose low bits are usually 0, and then
 /// the number of a part. These widths only decide how small the packed cursor is.
@@ -22,10 +33,53 @@ const FIRST_PACKED: u64 = 80_200 << (STEP_BITS + RANGE_BITS);
 /// A position in the scan of a cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ScanCursor {
-    /// The owner of this slot is asked next.
-    pub slot: u16,
+    /// Names the group that is asked next.
+    field: u16,
     /// The cursor in that group's store.
+    local: u64,
+}
+
+/// One step of a scan. It counts only if the group answers in the epoch of its entry.
+#[derive(Clone, Debug)]
+pub struct ScanVisit {
+    /// The group to ask.
+    pub group: GroupId,
+    /// Its epoch in the map.
+    pub epoch: u64,
+    /// The cursor for its store.
     pub local: u64,
+    /// The group only confirms its slots, and its keys are ignored.
+    pub is_skipped: bool,
+    /// The field while this group's scan goes on, and the cursor afterwards.
+    field: u16,
+    next: ScanCursor,
+}
+
+impl ScanVisit {
+    /// The cursor after the group has returned `local`. The default cursor ends the scan.
+    pub fn after(&self, local: u64) -> ScanCursor {
+        if local == 0 || self.is_skipped {
+            self.next
+        } else {
+            ScanCursor { field: self.field, local }
+        }
+    }
+}
+
+/// The IDs that have ever been used, in ascending order.
+fn ids_of(map: &Map) -> Vec<GroupId> {
+    let retired = map.retired().iter().map(|group| group.id);
+    let mut ids: Vec<GroupId> = map.groups().iter().map(Group::id).chain(retired).collect();
+    ids.sort_unstable();
+    ids
+}
+
+/// The field for the group at this place. It skips the IDs, which cursors with a slot have.
+fn field_of(map: &Map, ids: &[GroupId], place: usize) -> u16 {
+    let current = map.groups().iter().map(|group| group.handovers + 1);
+    let count: u64 = current.chain(map.retired().iter().map(|it| it.handovers + 2)).sum();
+    let number = ((count % COUNTS) as usize * MAX_GROUPS + place) as u16;
+    ids.iter().fold(number, |field, id| field + u16::from(*id <= field))
 }
 
 fn low(number: u64, bits: u32) -> u64 {
@@ -37,46 +91,77 @@ fn reverse(range: u64) -> u64 {
 }
 
 impl ScanCursor {
-    /// Whether `owner`, the group that has this cursor's slot, is scanned rather than skipped.
-    pub fn scans(self, owner: &Group) -> bool {
-        owner.id() == self.slot
+    /// The next step by this map. `None` if it lacks the group to ask.
+    pub fn visit(self, map: &Map) -> Option<ScanVisit> {
+        if map.has_moves() { self.visit_by_place(map) } else { self.visit_by_slot(map) }
     }
 
-    /// The cursor after `owner` has returned `local`, which is 0 if it was skipped. The entry must
-    /// be of the epoch in which it answered. The default cursor ends the scan.
-    pub fn after(self, owner: &Group, local: u64) -> ScanCursor {
-        match local {
-            0 => {
-                ScanCursor { slot: owner.slots.first_missing_after(self.slot).unwrap_or(0), local }
-            }
-            _ => ScanCursor { local, ..self },
+    fn visit_by_slot(self, map: &Map) -> Option<ScanVisit> {
+        let ScanCursor { field, local } = self;
+        let Group { id, epoch, slots, .. } = map.owner_of(field)?;
+        let is_skipped = *id != field;
+        if local == START || is_skipped && local != 0 {
+            // The cursor comes from a node with a newer map.
+            return ScanCursor::default().visit_by_slot(map);
         }
+        let next = ScanCursor { field: slots.first_missing_after(field).unwrap_or(0), local: 0 };
+        Some(ScanVisit { group: *id, epoch: *epoch, local, is_skipped, field, next })
+    }
+
+    fn visit_by_place(self, map: &Map) -> Option<ScanVisit> {
+        let (ids, groups) = (ids_of(map), map.groups());
+        // A map with a gap lacks a group.
+        let known = groups.iter().fold(crate::SlotSet::default(), |all, it| all.union(&it.slots));
+        if known.len() < usize::from(SLOTS) {
+            return None;
+        }
+        let is_current =
+            |place: &usize| self.local != 0 && field_of(map, &ids, *place) == self.field;
+        let (place, local) =
+            (0..groups.len()).find(is_current).map_or((0, START), |it| (it, self.local));
+        let next = match place + 1 < groups.len() {
+            true => ScanCursor { field: field_of(map, &ids, place + 1), local: START },
+            false => ScanCursor::default(),
+        };
+        let (Group { id, epoch, .. }, field) = (&groups[place], field_of(map, &ids, place));
+        let local = if local == START { 0 } else { local };
+        Some(ScanVisit { group: *id, epoch: *epoch, local, is_skipped: false, field, next })
+    }
+
+    /// Whether a number that a client has sent comes from the scan of several groups.
+    pub fn spans_groups(number: u64) -> bool {
+        number >= FIRST_PACKED
     }
 
     /// The number that clients see.
     pub fn pack(self) -> u64 {
-        if self.slot == 0 {
+        if self.field == 0 {
             return self.local;
+        } else if self.local == START {
+            return FIRST_PACKED + PACKED_START * u64::from(SLOTS) + u64::from(self.field);
         }
         let part = self.local >> (STEP_BITS + RANGE_BITS);
         let width = PART_BITS.iter().position(|bits| part >> bits == 0).unwrap_or(3);
         let range = reverse(low(self.local >> STEP_BITS, RANGE_BITS));
         let position = range << STEP_BITS | low(self.local, STEP_BITS);
         let local = (position << PART_BITS[width] | low(part, PART_BITS[width])) << 2;
-        FIRST_PACKED + (local | width as u64) * u64::from(SLOTS) + u64::from(self.slot)
+        FIRST_PACKED + (local | width as u64) * u64::from(SLOTS) + u64::from(self.field)
     }
 
     /// Any number is a cursor.
     pub fn unpack(number: u64) -> ScanCursor {
         let Some(number) = number.checked_sub(FIRST_PACKED) else {
-            return ScanCursor { slot: 0, local: number };
+            return ScanCursor { field: 0, local: number };
         };
-        let (slot, rest) = ((number % u64::from(SLOTS)) as u16, number / u64::from(SLOTS));
+        let (field, rest) = ((number % u64::from(SLOTS)) as u16, number / u64::from(SLOTS));
+        if rest == PACKED_START {
+            return ScanCursor { field, local: START };
+        }
         let bits = PART_BITS[low(rest, 2) as usize];
         let (part, position) = (low(rest >> 2, bits), rest >> 2 >> bits);
         let range = reverse(low(position >> STEP_BITS, RANGE_BITS));
         let local = (part << RANGE_BITS | range) << STEP_BITS | low(position, STEP_BITS);
-        ScanCursor { slot, local }
+        ScanCursor { field, local }
     }
 }
 
@@ -87,17 +172,23 @@ mod tests {
     #[test]
     fn every_cursor_of_a_store_survives_packing() {
         assert_eq!(ScanCursor::default().pack(), 0);
-        assert_eq!(ScanCursor::unpack(12345), ScanCursor { slot: 0, local: 12345 });
+        assert_eq!(ScanCursor::unpack(12345), ScanCursor { field: 0, local: 12345 });
         for local in (0..FIRST_PACKED).step_by(99_999_999_977) {
-            let cursor = ScanCursor { slot: (local % 16384) as u16, local };
+            let cursor = ScanCursor { field: (local % 16384) as u16, local };
             assert_eq!(ScanCursor::unpack(cursor.pack()), cursor);
         }
+    }
+
+    #[test]
+    fn the_start_of_a_group_survives_packing() {
+        let start = ScanCursor { field: 300, local: START };
+        assert_eq!(ScanCursor::unpack(start.pack()), start);
     }
 
     #[test]
     fn the_cursor_of_a_large_store_has_at_most_14_digits() {
         // The last of 8 shards, whose index has 256 tables.
         let local = (35 << RANGE_BITS | 0x1ff << 9) << STEP_BITS | 0xfff;
-        assert!(ScanCursor { slot: 16383, local }.pack() < 100_000_000_000_000);
+        assert!(ScanCursor { field: 16383, local }.pack() < 100_000_000_000_000);
     }
 }

@@ -53,6 +53,8 @@ pub enum Loss {
     Announced(GroupId),
     /// Its reminder says so.
     Remembered(GroupId),
+    /// The map gives it slots whose keys its store has never received.
+    Incomplete(GroupId),
 }
 
 /// The effect of another node's map.
@@ -75,6 +77,11 @@ pub struct Knowledge {
     pub reminder: Option<Reminder>,
     /// Its cluster was started on existing data, as in a restore.
     pub is_seeded: bool,
+    /// The slots that it does not serve while their move hands them over.
+    pub paused: Option<SlotSet>,
+    /// Its group's entry, if this node has led and found that it lacks keys of the entry's slots. It
+    /// counts until the entry changes.
+    pub incomplete: Option<Group>,
     record: Option<Record>,
     /// A map that names this node, and came while it knew of no split.
     unconfirmed: Option<Map>,
@@ -87,6 +94,8 @@ impl Default for Knowledge {
             tag: 0,
             reminder: None,
             is_seeded: false,
+            paused: None,
+            incomplete: None,
             record: Some(Record::default()),
             unconfirmed: None,
         }
@@ -158,7 +167,10 @@ impl Knowledge {
             _ => None,
         };
         let remembered = self.reminder.filter(|reminder| self.falls_short_of(reminder));
-        announced.map(Loss::Announced).or(remembered.map(|it| Loss::Remembered(it.group)))
+        let incomplete = self.incomplete.as_ref().filter(|it| self.map.group(it.id) == Some(it));
+        let loss =
+            announced.map(Loss::Announced).or(remembered.map(|it| Loss::Remembered(it.group)));
+        loss.or(incomplete.map(|it| Loss::Incomplete(it.id)))
     }
 
     fn falls_short_of(&self, reminder: &Reminder) -> bool {
@@ -194,18 +206,20 @@ impl Knowledge {
     /// The slots that this node serves while it leads.
     pub fn served(&self, name: &str) -> SlotSet {
         let is_refused = self.is_displaced(name) || self.loss(name).is_some();
-        let Some(record) = self.record().filter(|_| !is_refused) else {
+        let Some(record) = self.record().filter(|it| !is_refused && !self.map.is_retired(it.id))
+        else {
             return SlotSet::default();
         };
+        let own = record.served_by(name).without(&self.paused.clone().unwrap_or_default());
         // A log that has lost a handover must not serve those slots until it is corrected.
         let later = self.map.groups().iter().filter(|group| group.epoch > record.epoch);
-        later.fold(record.served_by(name), |served, group| match group.id() == record.id() {
+        later.fold(own, |served, group| match group.id() == record.id() {
             true => served.intersection(&group.slots),
             false => served.without(&group.slots),
         })
     }
 
-    /// The record that a leader has to commit, because its log lacks a split that the map has.
+    /// The record that a leader has to commit, because its log lacks a handover that the map has.
     pub fn correction(&self, name: &str) -> Option<Record> {
         let record = self.record().filter(|record| !record.is_inherited_by(name))?;
         let is_same_cluster = self.map.group(record.id())?.cluster == self.tag;
@@ -213,7 +227,7 @@ impl Knowledge {
             // Its directories have been put back to before the first split was planned.
             return Record { family: self.map.family, ..record.clone() }.corrected_by(&self.map);
         }
-        record.corrected_by(&self.map)
+        record.corrected_by(&self.map).or_else(|| record.without_later_claims(&self.map))
     }
 }
 
@@ -228,8 +242,7 @@ mod tests {
         for (cluster, name, slots) in [(1, "a", "0-99"), (2, "b", "100-16383")] {
             let members = vec![Member { name: name.into(), ..Member::default() }];
             let (slots, leader) = (slots.parse().expect("slots"), name.into());
-            let group =
-                Group { epoch: 1, generation: 0, version: 0, slots, cluster, leader, members };
+            let group = Group { leader, members, ..Group::of_split(1, slots, cluster) };
             map.take_over(7, group);
         }
         map

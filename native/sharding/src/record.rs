@@ -2,32 +2,50 @@
 
 use ferric_fields::{Reader, Writer};
 
-use crate::map::{Group, GroupId, Map};
+use crate::map::{Group, GroupId, Map, Retired};
+use crate::moves::{Incoming, Move, MoveChange};
 use crate::slots::SlotSet;
 
-/// The first field of the encoding.
+/// The first field of the encoding. Release 0.2.0 reads only the first, which is therefore written
+/// until the group takes part in a move.
 const FORMAT: u64 = 1;
+const FORMAT_WITH_MOVES: u64 = 2;
 
 /// The state of one group. A store without a record has the default: all slots.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// Shared by all groups of a cluster, and drawn at its first split. Before that it is 0.
     pub family: u64,
-    /// Grows whenever the group loses slots. A new group begins with its parent's new epoch.
+    /// The group's ID.
+    pub id: GroupId,
+    /// Grows whenever the group loses or gains slots. A split's new group begins with its parent's
+    /// new epoch.
     pub epoch: u64,
-    /// The slots that the group owns. It never gives away the lowest one.
+    /// The slots that the group owns. Group 0 always has slot 0.
     pub slots: SlotSet,
     /// Commands that span slots are refused, although there may be only one group.
     pub is_strict: bool,
     /// The split in progress.
     pub split: Option<Split>,
-    /// Set while the store may hold keys of other groups.
+    /// Set while the keys of other groups are being deleted.
     pub trim: Option<Trim>,
     /// The ID of the split that has made this group, or 0. After a restore to a time before a
     /// split, another one may make a group with the same ID.
     pub origin: u64,
-    /// The groups that were split off this one, each with its `origin`.
+    /// The groups that were split off this one or added by it, each with its `origin`.
     pub children: Vec<(GroupId, u64)>,
+    /// The move of which this group is the source.
+    pub outgoing: Option<Move>,
+    /// The move of which it is the target.
+    pub incoming: Option<Incoming>,
+    /// See [`Group::handovers`].
+    pub handovers: u64,
+    /// It is being removed, and accepts no slots.
+    pub is_closed: bool,
+    /// Whether the incoming move has had all of its data at some moment.
+    pub is_sealed: bool,
+    /// In group 0: the groups that have been removed.
+    pub retired: Vec<Retired>,
 }
 
 /// A node of a new group.
@@ -101,6 +119,8 @@ pub enum Change {
     Trimmed(Option<Trim>),
     /// Sets [`Trim::keys_per_second`] of the running trim, and of the one that a split will begin.
     TrimRate(u64),
+    /// A step of a move, or of adding or removing a group.
+    Move(MoveChange),
 }
 
 impl Default for Record {
@@ -108,6 +128,7 @@ impl Default for Record {
         let slots = SlotSet::all();
         Record {
             family: 0,
+            id: 0,
             epoch: 0,
             slots,
             is_strict: false,
@@ -115,19 +136,29 @@ impl Default for Record {
             trim: None,
             origin: 0,
             children: Vec::new(),
+            outgoing: None,
+            incoming: None,
+            handovers: 0,
+            is_closed: false,
+            is_sealed: false,
+            retired: Vec::new(),
         }
     }
 }
 
 impl Record {
+    /// Why strict mode cannot be turned off.
+    pub const NEEDS_STRICT_MODE: &str =
+        "strict mode cannot be turned off with several groups, or during a split or a move";
+
     /// The group's ID.
     pub fn id(&self) -> GroupId {
-        self.slots.first().unwrap_or(0)
+        self.id
     }
 
-    /// Whether the cluster has several groups.
+    /// Whether other groups have some of the slots.
     pub fn is_sharded(&self) -> bool {
-        self.epoch > 0
+        self.slots.len() < usize::from(crate::SLOTS)
     }
 
     /// Whether commands that span slots are refused.
@@ -167,9 +198,12 @@ impl Record {
             return Err("this group has not received its slots yet".into());
         }
         match (change, &mut next.split) {
-            (Change::Strict(false), split) if self.is_sharded() || split.is_some() => {
-                return Err("strict mode cannot be turned off during or after a split".into());
+            (Change::Strict(false), split)
+                if self.is_sharded() || split.is_some() || self.outgoing.is_some() =>
+            {
+                return Err(Record::NEEDS_STRICT_MODE.into());
             }
+            (Change::Move(change), _) => next.apply_move(change)?,
             (Change::Strict(is_strict), _) => next.is_strict = is_strict,
             (Change::Plan(split), Some(begun)) if split.id == begun.id => {}
             (Change::Plan(split), _) => {
@@ -224,14 +258,13 @@ impl Record {
         let (id, foreign) = (self.id(), split.slots.without(&self.slots));
         let mut names: Vec<&str> = split.nodes.iter().map(|node| node.name.as_str()).collect();
         names.sort_unstable();
-        Err(if self.split.is_some() {
-            format!("group {id} is already being split")
-        } else if self.trim.is_some() {
-            format!("group {id} is still deleting the keys that its last split has moved")
-        } else if !foreign.is_empty() {
+        self.check_is_idle()?;
+        Err(if !foreign.is_empty() {
             format!("group {id} has the slots {}, and not {foreign}", self.slots)
         } else if split.slots.contains(id) {
-            format!("a group keeps its lowest slot, so slot {id} cannot move; move the others")
+            format!(
+                "a split leaves a group its own number, so slot {id} cannot move; move the others"
+            )
         } else if split.slots.is_empty() || names.is_empty() || split.id == 0 {
             "a new group needs slots and nodes".into()
         } else if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
@@ -249,8 +282,18 @@ impl Record {
                 }
                 let trim = Some(Trim { keys_per_second: split.trim_rate, ..Trim::default() });
                 let (epoch, slots) = (self.epoch + 1, split.slots.clone());
-                let (origin, children) = (id, Vec::new());
-                Ok(Record { epoch, slots, split: None, trim, origin, children, ..self.clone() })
+                let (family, is_strict, origin) = (self.family, self.is_strict, id);
+                let id = slots.first().unwrap_or(0);
+                Ok(Record {
+                    family,
+                    id,
+                    epoch,
+                    slots,
+                    is_strict,
+                    trim,
+                    origin,
+                    ..Record::default()
+                })
             }
             _ => Ok(self.clone()),
         }
@@ -270,8 +313,26 @@ impl Record {
             slots: known.slots.clone(),
             split: self.split.clone().map(|split| Split { phase: phase_of(&split), ..split }),
             trim: Some(Trim::default()),
+            outgoing: None,
+            incoming: None,
+            is_sealed: false,
+            handovers: known.handovers,
             ..self.clone()
         })
+    }
+
+    /// The record without the slots of groups with a higher epoch, as after restoring backups of
+    /// different days. It keeps its epoch, so that a later entry of this group still corrects it.
+    pub fn without_later_claims(&self, map: &Map) -> Option<Record> {
+        let later = map.groups().iter().filter(|it| it.epoch > self.epoch && it.id != self.id);
+        let slots = later.fold(self.slots.clone(), |slots, group| slots.without(&group.slots));
+        // Without moves, the entry of this group comes with theirs.
+        let may_have_moved = self.outgoing.is_some() || map.has_moves();
+        (may_have_moved && map.family == self.family && self.split.is_none() && slots != self.slots)
+            .then(|| {
+                let trim = Some(Trim::default());
+                Record { slots, trim, outgoing: None, incoming: None, ..self.clone() }
+            })
     }
 
     /// The group that has a member named `name`, if this record is from before that group's split
@@ -290,13 +351,23 @@ impl Record {
     /// The record with which a store replaces a group that it [predates](Record::predates).
     pub fn replacing(family: u64, group: &Group) -> Record {
         let (epoch, slots, trim) = (group.epoch, group.slots.clone(), Some(Trim::default()));
-        Record { family, epoch, slots, is_strict: true, trim, ..Record::default() }
+        let Group { id, handovers, .. } = *group;
+        Record { family, id, epoch, slots, is_strict: true, trim, handovers, ..Record::default() }
+    }
+
+    fn needs_format_with_moves(&self) -> bool {
+        self.slots.first() != Some(self.id)
+            || self.outgoing.is_some()
+            || self.incoming.is_some()
+            || self.handovers > 0
+            || !self.retired.is_empty()
     }
 
     /// The value of the record's key.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::default();
-        out.number(FORMAT).number(self.family).number(self.epoch).number(self.is_strict);
+        let format = if self.needs_format_with_moves() { FORMAT_WITH_MOVES } else { FORMAT };
+        out.number(format).number(self.family).number(self.epoch).number(self.is_strict);
         self.slots.write(&mut out);
         out.list(self.split.as_slice(), |out, split| {
             let (phase, cluster): (u64, u64) = match split.phase {
@@ -315,13 +386,22 @@ impl Record {
         });
         out.number(self.origin);
         out.list(&self.children, |out, (id, origin)| _ = out.number(*id).number(*origin));
+        if format == FORMAT_WITH_MOVES {
+            out.number(self.id)
+                .number(self.handovers)
+                .number(self.is_closed)
+                .number(self.is_sealed);
+            out.list(self.outgoing.as_slice(), |out, outgoing| outgoing.write(out));
+            out.list(self.incoming.as_slice(), |out, incoming| incoming.write(out));
+            out.list(&self.retired, |out, group| group.write(out));
+        }
         out.finish()
     }
 
     /// `None` if the bytes are not a record of this version.
     pub fn decode(bytes: &[u8]) -> Option<Record> {
         let mut input = Reader(bytes);
-        input.number().filter(|format: &u64| *format == FORMAT)?;
+        let format = input.number().filter(|it| [FORMAT, FORMAT_WITH_MOVES].contains(it))?;
         let (family, epoch, is_strict) = (input.number()?, input.number()?, input.flag()?);
         let slots = SlotSet::read(&mut input)?;
         let split = input.list(|input| {
@@ -349,7 +429,22 @@ impl Record {
         });
         let (trim, origin) = (trim?.pop(), input.number()?);
         let children = input.list(|input| Some((input.number()?, input.number()?)))?;
-        Some(Record { family, epoch, slots, is_strict, split, trim, origin, children })
+        let (id, rest) = (slots.first().unwrap_or(0), Record::default());
+        let record =
+            Record { family, id, epoch, slots, is_strict, split, trim, origin, children, ..rest };
+        if format == FORMAT {
+            return Some(record);
+        }
+        Some(Record {
+            id: input.number()?,
+            handovers: input.number()?,
+            is_closed: input.flag()?,
+            is_sealed: input.flag()?,
+            outgoing: input.list(Move::read)?.pop(),
+            incoming: input.list(Incoming::read)?.pop(),
+            retired: input.list(Retired::read)?,
+            ..record
+        })
     }
 }
 
@@ -417,10 +512,8 @@ mod tests {
     #[test]
     fn a_lost_handover_is_resumed_if_the_new_group_may_not_have_its_slots_yet() {
         let frozen = after(&[Change::Plan(split("100-16383")), Change::Freeze(7)]);
-        let entry = |slots: &str, cluster| {
-            let (slots, leader, members) = (slots.parse().expect("slots"), String::new(), vec![]);
-            Group { epoch: 1, generation: 0, version: 0, slots, cluster, leader, members }
-        };
+        let entry =
+            |slots: &str, cluster| Group::of_split(1, slots.parse().expect("slots"), cluster);
         let phase = |map: &Map| Some(frozen.corrected_by(map)?.split?.phase);
         let mut map = Map::default();
         map.describe(7, entry("0-99", 8));
@@ -444,7 +537,7 @@ mod tests {
         let members = vec![Member { name: "b".into(), ..Member::default() }];
         let (slots, leader) = (split("100-16383").slots, "b".into());
         let child =
-            Group { epoch: 1, generation: 1, version: 1, slots, cluster: 9, leader, members };
+            Group { generation: 1, version: 1, leader, members, ..Group::of_split(1, slots, 9) };
         map.take_over(7, child.clone());
 
         let replaced = |record: &Record, name| record.predates(&map, name).map(Group::id);

@@ -54,6 +54,11 @@ impl SlotSizes {
         Some(SlotSizes(sizes.0.iter().map(scaled).collect()))
     }
 
+    /// The size of one slot.
+    pub fn of_slot(&self, slot: u16) -> Size {
+        self.0.get(usize::from(slot)).copied().unwrap_or_default()
+    }
+
     /// The sum of these slots.
     pub fn of(&self, slots: &SlotSet) -> Size {
         slots.iter().map(|slot| self.0[usize::from(slot)]).fold(Size::default(), |sum, size| Size {

@@ -65,6 +65,11 @@ impl SlotSet {
         SlotSet(Box::new(std::array::from_fn(|at| self.0[at] & !other.0[at])))
     }
 
+    /// The slots that either set has.
+    pub fn union(&self, other: &SlotSet) -> SlotSet {
+        SlotSet(Box::new(std::array::from_fn(|at| self.0[at] | other.0[at])))
+    }
+
     /// The slots that both sets have.
     pub fn intersection(&self, other: &SlotSet) -> SlotSet {
         SlotSet(Box::new(std::array::from_fn(|at| self.0[at] & other.0[at])))
@@ -82,12 +87,19 @@ impl SlotSet {
         ranges
     }
 
-    pub(crate) fn write(&self, out: &mut Writer) {
+    /// Like `parse`, but also takes the empty text of a group without slots.
+    pub fn of_text(text: &str) -> Option<SlotSet> {
+        if text.is_empty() { Some(SlotSet::default()) } else { text.parse().ok() }
+    }
+
+    /// Appends the set.
+    pub fn write(&self, out: &mut Writer) {
         out.bytes(self.to_string());
     }
 
-    pub(crate) fn read(input: &mut Reader<'_>) -> Option<SlotSet> {
-        input.text()?.parse().ok()
+    /// Takes what [`SlotSet::write`] has appended.
+    pub fn read(input: &mut Reader<'_>) -> Option<SlotSet> {
+        SlotSet::of_text(&input.text()?)
     }
 }
 

@@ -141,8 +141,8 @@ pub(crate) fn run(args: &[OsString]) -> u8 {
         Err(error) => Err(Error::failed(error)),
     };
     match outcome {
-        Ok(Summary { keys, libraries, left_out, slots }) => {
-            slots.iter().for_each(|slots| eprintln!("{}", describe(slots)));
+        Ok(Summary { keys, libraries, left_out, slots, group }) => {
+            slots.iter().for_each(|slots| eprintln!("{}", describe(group, slots)));
             left_out.iter().for_each(|line| eprintln!("left out: {line}"));
             eprintln!("exported {keys} keys and {libraries} function libraries");
             EXIT_OK
@@ -170,7 +170,7 @@ fn export(options: &Options) -> Result<Summary, Error> {
     let sink = Metered { sink: sink.map_err(Error::failed)?, bytes: 0, progress };
     let (sink, parts) = (Joined(Arc::new(Mutex::new(Joiner::new(sink)))), parts(&options.source)?);
     let cannot_write = |error| Error::Failed(format!("cannot write: {error}"));
-    let mut total = Summary { keys: 0, libraries: 0, left_out: Vec::new(), slots: None };
+    let mut total = Summary { keys: 0, libraries: 0, left_out: Vec::new(), slots: None, group: 0 };
     let mut covered = Vec::new();
     for (at, part) in parts.into_iter().enumerate() {
         let request = Request { is_keys_only: at > 0, ..options.request };
@@ -187,6 +187,7 @@ fn export(options: &Options) -> Result<Summary, Error> {
         (total.keys, total.libraries) =
             (total.keys + summary.keys, total.libraries + summary.libraries);
         total.left_out.extend(summary.left_out);
+        total.group = summary.group;
         covered.push(summary.slots.unwrap_or_else(SlotSet::all));
     }
     let is_one_store = match &options.source {
@@ -195,8 +196,9 @@ fn export(options: &Options) -> Result<Summary, Error> {
     };
     match is_one_store {
         true => total.slots = covered.pop().filter(|slots| *slots != SlotSet::all()),
-        // A split may have happened meanwhile.
-        false => check_coverage(covered.iter()).map_err(Error::Failed)?,
+        false => check_coverage(covered.iter()).map_err(|why| {
+            Error::Failed(format!("{why}; if slots have moved meanwhile, export again"))
+        })?,
     }
     sink.lock().finish().map_err(cannot_write)?;
     file.map_or(Ok(()), OutputFile::commit).map_err(Error::failed)?;
@@ -321,8 +323,12 @@ fn summary_of(reply: &Value) -> Option<Summary> {
         _ => None,
     };
     let left_out = items(field("left-out")?).iter().map(|line| text(line).into_owned()).collect();
-    let slots = field("slots").map(|slots| text(slots).parse()).transpose().ok()?;
-    Some(Summary { keys: count("keys")?, libraries: count("libraries")?, left_out, slots })
+    let slots =
+        field("slots").map_or(Some(None), |slots| SlotSet::of_text(&text(slots)).map(Some))?;
+    // A group of release 0.2.0 is named after its lowest slot.
+    let group = count("group").and_then(|id| id.try_into().ok());
+    let group = group.or_else(|| slots.as_ref()?.first()).unwrap_or(0);
+    Some(Summary { keys: count("keys")?, libraries: count("libraries")?, left_out, slots, group })
 }
 
 /// A writer that shows the number of bytes written as progress.

@@ -7,7 +7,7 @@ use super::peers::KnownPeer;
 use super::{ELECTION_TICKS, Environment, Machine};
 use crate::bootstrap;
 use crate::configuration::{
-    Entry, Fork, MAX_NAME, MAX_NODES, Membership, Roster, VERSION, fork_id,
+    Entry, Fork, MAX_NAME, MAX_NODES, Membership, Roster, THIRD_VERSION, VERSION, fork_id,
 };
 use crate::event::{Command, Refusal};
 
@@ -39,6 +39,7 @@ impl<E: Environment> Machine<E> {
                 self.allow_bootstrap();
                 return Ok(());
             }
+            Command::Found(names) => return self.found(names).or_else(invalid),
             Command::AcceptCopy => return self.accept_copy(),
             _ if self.leading().is_none() => return not_yet("this node is not the leader"),
             Command::Transfer(name) => return self.transfer(name.as_deref()),
@@ -161,7 +162,7 @@ impl<E: Environment> Machine<E> {
 
     /// A change that keeps the members, and names the learners that leave at its frame.
     fn plan_fork(&mut self, names: &[String]) -> Outcome<Plan> {
-        if self.version() < VERSION {
+        if self.version() < THIRD_VERSION {
             return invalid("a group cannot be split yet; run `cluster finalize`");
         }
         let members = &self.member.member().members;

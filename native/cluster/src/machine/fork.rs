@@ -105,14 +105,9 @@ impl<E: Environment> Machine<E> {
 fn forked(member: &Member, membership: &Membership, fork: &Fork, frame: FrameId) -> Member {
     let mut roster = Roster { fork: None, ..membership.roster.clone() };
     roster.nodes.retain(|node| fork.voters.contains(&node.id));
-    // As after a promotion, so that a group of one node does not wait for a second one.
-    let (voters, context) = (fork.voters.clone(), roster.encode());
-    let promotion = Change::Begin { voters, learners: Vec::new(), removed: Vec::new(), context };
-    let membership = Membership {
-        horizon: frame.number,
-        changes: vec![(frame, promotion)],
-        ..Membership::new(membership.identity, roster)
-    };
+    let mut membership =
+        Membership { horizon: frame.number, ..Membership::new(membership.identity, roster) };
+    membership.note_promotion(frame, fork.voters.clone());
     Member {
         cluster: fork.cluster,
         members: Members::voting(&fork.voters),

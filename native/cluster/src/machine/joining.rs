@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ferric_consensus::Members;
 use ferric_consensus::member::{Member, MemberFile};
+use ferric_consensus::{FrameId, Members};
 
 use super::origin::Origin;
 use super::{ELECTION_TICKS, Environment, Machine, PublishedState, health};
@@ -90,6 +90,7 @@ impl<E: Environment> Machine<E> {
             member_checked_at: now,
             membership,
             seed,
+            founders: None,
             known: BTreeMap::new(),
             peers: Vec::new(),
             removed_at: None,
@@ -145,13 +146,37 @@ impl<E: Environment> Machine<E> {
         self.bootstrap();
     }
 
+    /// See [`crate::Command::Found`]. The node goes on by itself if some are not ready yet.
+    pub(super) fn found(&mut self, names: &[String]) -> Result<(), String> {
+        if self.member.member().cluster != 0 {
+            return Ok(());
+        }
+        let Settings { io, dir, nodes, .. } = &self.settings;
+        if let Some(name) = names.iter().find(|name| nodes.iter().all(|it| it.0 != **name)) {
+            return Err(format!("its FERRICSTORE_CLUSTER_NODES does not list {name}"));
+        }
+        if self.seed.is_none() {
+            let seed = Seed::find(&**io, dir).map_err(|error| error.to_string())?;
+            self.seed = Some(seed.ok_or("its data directory has no store")?);
+        }
+        let mut names = names.to_vec();
+        names.sort_unstable();
+        self.founders = Some(names);
+        self.publish_configuration();
+        self.bootstrap();
+        Ok(())
+    }
+
     fn try_to_join(&mut self) -> Result<(), String> {
         let mut own = self.published.own.read().clone();
         let others: Vec<&Hello> = self.known.values().map(|known| &known.hello).collect();
         let blank = self.member.member().clone();
-        let step = match self.settings.lists_other_clusters && own.seed != 0 {
-            true => bootstrap::next_step_among_clusters(&mut own, &others),
-            false => bootstrap::next_step(&own, &others),
+        let step = match &self.founders {
+            Some(names) => bootstrap::next_step_among(names, &mut own, &others),
+            None if self.settings.lists_other_clusters && own.seed != 0 => {
+                bootstrap::next_step_among_clusters(&mut own, &others)
+            }
+            None => bootstrap::next_step(&own, &others),
         };
         let member = match step {
             Step::Wait(reason) => return Err(reason),
@@ -194,7 +219,10 @@ impl<E: Environment> Machine<E> {
             // The others have no vote until they have received the data.
             ids.retain(|id| *id != own.node);
             members = Members { learners: ids, ..Members::voting(&[own.node]) };
-            let (seed, membership) = (seed.fingerprint, Membership::new(seed.identity, roster));
+            let (seed, mut membership) = (seed.fingerprint, Membership::new(seed.identity, roster));
+            if self.founders.is_some() && members.learners.is_empty() {
+                membership.note_promotion(FrameId::default(), vec![own.node]);
+            }
             Membership { seed, is_seeding: true, ..membership }.encode()
         } else if version >= SECOND_VERSION {
             Membership::new(bootstrap::identity(cluster), roster).encode()

@@ -154,6 +154,8 @@ impl<E: Environment> Machine<E> {
         if std::mem::take(&mut membership.is_seeding) {
             // The whole log counts as committed, and other nodes get it only as a snapshot.
             (member.members_of, membership.horizon) = (last, last.number);
+            let initial = membership.changes.iter_mut().filter(|(frame, _)| frame.number == 0);
+            initial.for_each(|(frame, _)| *frame = last);
         }
         // Unapplied changes that are not in the log belong to frames that were truncated or never
         // reached the disk. They must leave MEMBER before other frames take those numbers.

@@ -55,6 +55,8 @@ pub struct Machine<E: Environment> {
     membership: Option<Membership>,
     /// Data that a node without a cluster has found in its directory.
     seed: Option<Seed>,
+    /// The nodes of its new cluster, if the operator has named others than its settings do.
+    founders: Option<Vec<String>>,
     /// The nodes that have completed a handshake, by name.
     known: BTreeMap<String, peers::KnownPeer>,
     /// The nodes that this node stays connected to.

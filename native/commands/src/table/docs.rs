@@ -170,6 +170,11 @@ const SYNOPSES: &[(&str, &str)] = &[
          NODE~node-id:string | STABLE>",
     ),
     ("cluster|slaves", "node-id:string"),
+    (
+        "cluster|slot-stats",
+        "filter=<SLOTSRANGE~slotsrange=(start-slot:integer end-slot:integer) | \
+         ORDERBY~orderby=(metric:string [LIMIT~limit:integer] [order=<ASC | DESC>])>",
+    ),
     ("cms.incrby", "key:key items=(item:string increment:integer)+"),
     ("cms.info", "key:key"),
     ("cms.initbydim", "key:key width:integer depth:integer"),

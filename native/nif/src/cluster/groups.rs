@@ -10,10 +10,11 @@ use ferric_server::Server;
 use ferric_server::archive::inherit_archive;
 use ferric_server::discovery::id_of;
 use ferric_server::groups;
-use ferric_sharding::{Change, Map, Member, Phase, Record, SlotSet, Split};
+use ferric_sharding::{Change, Map, Member, MoveChange, Phase, Record, Retired, SlotSet, Split};
 use rustler::{Atom, Binary, Env, NifMap, NifTaggedEnum, NifUnitEnum, ResourceArc, Term};
 
 use super::ClusterNode;
+use super::moves::MoveTerm;
 use crate::terms::binary;
 use crate::{atoms, waiting};
 
@@ -59,6 +60,12 @@ struct RecordTerm {
     inherited: bool,
     split: Option<SplitTerm>,
     trim: Option<TrimTerm>,
+    outgoing: Option<MoveTerm>,
+    /// The source and the slots of the move that it receives.
+    incoming: Option<(u16, String)>,
+    closed: bool,
+    handovers: u64,
+    family: u64,
 }
 
 #[derive(NifMap)]
@@ -98,6 +105,12 @@ pub(super) enum ChangeTerm {
     Abort,
     Finish(u64),
     TrimRate(u64),
+    Move(MoveTerm),
+    MoveRate(u64),
+    AbortMove,
+    Close,
+    /// With the group's number of handovers.
+    Retire(u16, u64),
 }
 
 #[derive(NifMap)]
@@ -110,6 +123,7 @@ struct GroupTerm {
     tag: u64,
     leader: Option<String>,
     members: Vec<NodeTerm>,
+    handovers: u64,
 }
 
 #[derive(NifMap)]
@@ -170,6 +184,11 @@ impl ClusterNode {
                 position: (it.database, it.cursor),
                 keys_per_second: it.keys_per_second,
             }),
+            outgoing: record.outgoing.as_ref().map(MoveTerm::of),
+            incoming: record.incoming.as_ref().map(|it| (it.source, it.slots.to_string())),
+            closed: record.is_closed,
+            handovers: record.handovers,
+            family: record.family,
         }
     }
 }
@@ -207,6 +226,13 @@ fn group_change(
         ChangeTerm::Abort => Change::Abort,
         ChangeTerm::Finish(id) => Change::Finish(id),
         ChangeTerm::TrimRate(rate) => Change::TrimRate(rate),
+        ChangeTerm::Move(planned) => Change::Move(MoveChange::Plan(planned.plan()?)),
+        ChangeTerm::MoveRate(rate) => Change::Move(MoveChange::Rate(rate)),
+        ChangeTerm::AbortMove => Change::Move(MoveChange::Abort),
+        ChangeTerm::Close => Change::Move(MoveChange::Close),
+        ChangeTerm::Retire(id, handovers) => {
+            Change::Move(MoveChange::Retire(Retired { id, handovers }))
+        }
     };
     with_server(env, &node, |server| {
         let record = groups::change_group(server, change)?;
@@ -246,9 +272,17 @@ fn group_list(node: ResourceArc<ClusterNode>) -> Vec<GroupTerm> {
             tag: group.cluster,
             leader: Some(group.leader.clone()).filter(|name| !name.is_empty()),
             members: group.members.iter().map(|it| (it.name.clone(), it.address.clone())).collect(),
+            handovers: group.handovers,
         }
     });
     groups.collect()
+}
+
+/// The IDs of the groups that have been removed, and whether the map shows that slots have moved.
+#[rustler::nif(schedule = "DirtyCpu")]
+fn group_history(node: ResourceArc<ClusterNode>) -> (Vec<u16>, bool) {
+    let map = node.group_map();
+    (map.retired().iter().map(|group| group.id).collect(), map.has_moves())
 }
 
 /// Merges an encoded map, unless it is empty, and returns this node's.

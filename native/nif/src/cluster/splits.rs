@@ -3,7 +3,7 @@
 use ferric_cluster::{PeerStatus, Status};
 use ferric_server::archive::owns_archive;
 use ferric_server::clock::steady_ms;
-use ferric_server::groups::{Measurement, group_record, measure_slots};
+use ferric_server::groups::{Measurement, Precision, check_change, group_record, measure_slots};
 use ferric_sharding::{
     Answer, Change, Follower, Parent, RecordSummary, Response, SlotSet, SlotSizes, Split, Step,
     has_enough_responses,
@@ -130,19 +130,32 @@ fn group_plan(
     let mut split = split;
     with_server(env, &node, |server| {
         let (record, is_chosen) = (group_record(server)?, split.slots.is_empty());
-        if is_chosen && record.slots.len() == 1 {
-            return Err(format!("group {} has only one slot", record.id()));
+        // The lowest slot names the new group.
+        let map = server.groups().group_map();
+        let is_id =
+            |slot: &u16| map.has_id(*slot) || record.children.iter().any(|it| it.0 == *slot);
+        let upper_half = |sizes: &SlotSizes| -> SlotSet {
+            sizes
+                .upper_half(&record.slots)
+                .iter()
+                .filter(|slot| *slot != record.id)
+                .skip_while(is_id)
+                .collect()
+        };
+        if is_chosen && upper_half(&SlotSizes::default()).is_empty() {
+            return Err(format!("group {} has too few slots to be split", record.id()));
         } else if is_chosen {
             // Any valid slots will do for the checks, which should not wait for the measurement.
-            split.slots = SlotSizes::default().upper_half(&record.slots).to_string();
+            split.slots = upper_half(&SlotSizes::default()).to_string();
         }
         let split = split.plan()?;
         record.check_plan(&split)?;
-        let sizes = match measure_slots(server, split.id)? {
+        check_change(server, &record, &Change::Plan(split.clone()))?;
+        let sizes = match measure_slots(server, split.id, Precision::Ranges)? {
             Measurement::Partial(keys) => return Ok(PlanTerm::Measuring(keys)),
             Measurement::Complete(sizes) => sizes,
         };
-        let moved = if is_chosen { sizes.upper_half(&record.slots) } else { split.slots };
+        let moved = if is_chosen { upper_half(&sizes) } else { split.slots };
         let kept = record.slots.without(&moved);
         Ok(PlanTerm::Sides(SideTerm::of(&kept, &sizes), SideTerm::of(&moved, &sizes)))
     })

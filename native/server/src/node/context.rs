@@ -91,6 +91,12 @@ impl Caller for Invocation<'_> {
         Some(Box::new(move |key| slots.contains(slot_of(key))))
     }
 
+    fn scan_cursor(&self, cursor: u64) -> u64 {
+        // The other groups have been removed during the scan, which therefore begins again.
+        let has_moves = || self.server.groups().routes.load().map.has_moves();
+        if ferric_sharding::ScanCursor::spans_groups(cursor) && has_moves() { 0 } else { cursor }
+    }
+
     fn reads_all_keys(&self, args: Args<'_>) -> bool {
         self.server.reads_all_keys(self.session, args)
     }

@@ -160,6 +160,9 @@ pub const METRICS: &[Metric] = &[
     gauge("split_phase",
         "On a leader: 0 without a split, 1 copying, 2 slots paused, 3 handed over, 4 aborting.",
         |s| s.of_record(split_phase)),
+    gauge("move_phase",
+        "On a leader: 0 without a move, 1 sending slots, 2 handed over, 3 receiving slots.",
+        |s| s.of_record(move_phase)),
     gauge("trim_active", "1 on a leader that has yet to delete the keys of other groups.",
         |s| s.of_record(|record| record.trim.is_some().into())),
     gauge("trim_deleted_keys", "On a leader: keys that the running trim has deleted.",
@@ -189,6 +192,13 @@ impl Sources<'_> {
     /// Reads the group's record, which only a leader has in memory. 0 on other nodes.
     fn of_record(&self, read: fn(&Record) -> u64) -> u64 {
         if self.server.serves() { read(&self.server.groups().routes.load().record) } else { 0 }
+    }
+}
+
+fn move_phase(record: &Record) -> u64 {
+    match (&record.outgoing, &record.incoming) {
+        (Some(outgoing), _) => 1 + u64::from(outgoing.is_handed_over()),
+        (None, incoming) => 3 * u64::from(incoming.is_some()),
     }
 }
 

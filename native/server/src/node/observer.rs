@@ -16,7 +16,7 @@ use crate::state::clients::pause::Pause;
 use crate::state::config::Config;
 use crate::state::feed::Feed;
 use crate::state::forward::mesh::Mesh;
-use crate::state::groups::Groups;
+use crate::state::groups::{Groups, stored};
 use crate::state::pubsub::PubSub;
 use crate::state::search::Search;
 use crate::state::tracking::{Sending, Tracking, Written};
@@ -168,7 +168,12 @@ impl Observer for KeyspaceObserver {
     }
 
     fn needs_log_from(&self, access: &mut Access<'_>) -> Option<Lsn> {
-        self.feed.needs_log_from(access, &self.config)
+        let of_feed = self.feed.needs_log_from(access, &self.config);
+        of_feed.into_iter().chain(stored::held_log(access)).min()
+    }
+
+    fn is_mirrored(&self, key: &[u8]) -> bool {
+        self.groups.is_incoming(key)
     }
 
     fn closing(&self) {

@@ -25,7 +25,7 @@ pub(crate) struct Node {
     pub redis_cluster_port: u16,
 }
 
-/// The groups. Empty if the server has all slots.
+/// The groups that have slots. Empty if the server's is the only one.
 ///
 /// # Errors
 /// The connection fails, or the server has several groups and refuses to list them.
@@ -40,7 +40,10 @@ pub(crate) fn list(connection: &mut Connection) -> Outcome<Vec<Group>> {
     }
     let groups = items(&reply).iter().map(parse_group).collect::<Option<Vec<_>>>();
     let mut groups = groups.ok_or("unexpected reply to FERRICSTORE.GROUP LIST")?;
-    groups.retain(|group| group.slots != SlotSet::all());
+    if matches!(&groups[..], [only] if only.is_own && only.slots == SlotSet::all()) {
+        return Ok(Vec::new());
+    }
+    groups.retain(|group| !group.slots.is_empty());
     Ok(groups)
 }
 
@@ -68,7 +71,7 @@ fn parse_group(group: &Value) -> Option<Group> {
     };
     Some(Group {
         id: number(group, "id")?,
-        slots: text(field(group, "slots")?).parse().ok()?,
+        slots: SlotSet::of_text(&text(field(group, "slots")?))?,
         is_own: number(group, "own")? == 1,
         nodes: items(field(group, "nodes")?).iter().map(node).collect::<Option<_>>()?,
     })

@@ -20,6 +20,10 @@ pub(super) const COMMANDS: &[Topic] = &[
     ("finalize", "end a rolling upgrade", FINALIZE),
     ("strict", "show, or refuse, the commands that a split would refuse", STRICT),
     ("split", "move part of this group's data to a new group", SPLIT),
+    ("add-group", "make a group without slots of new nodes", ADD_GROUP),
+    ("move", "move slots to another group", MOVE),
+    ("rebalance", "move slots until the groups are even", REBALANCE),
+    ("remove-group", "move a group's slots to the others, and remove it", REMOVE_GROUP),
     ("meet", "join groups after a restore", MEET),
     ("recover", "restart a cluster that has lost its majority", RECOVER),
     ("accept-copy", "let a node on a copied data directory vote", ACCEPT_COPY),
@@ -38,10 +42,11 @@ local servers.
 ";
 
 const STATUS: &str = "\
-cluster status [--json]
+cluster status [--json] [--per-slot]
 
 Shows this node's role, the leader, the term and the committed frame; then each node's role,
-version, lag and disk; and after a split each group. It exits with 0 whatever the state.
+version, lag and disk; and with several groups each of them. It exits with 0 whatever the state.
+--per-slot adds the keys, bytes and load of slots, for which it reads the names of all keys.
 
     --json   print one JSON object, which is the form for scripts
 ";
@@ -109,6 +114,52 @@ docs/operations/sharding.md has the steps.
     --trim-rate KEYS   moved keys that each group deletes per second (default 50000, 0 = no limit)
     --yes              do not ask
     --abort            cancel a split whose new group has not received its slots yet
+";
+
+const ADD_GROUP: &str = "\
+cluster add-group NAME@HOST[:PORT]... [--yes] [--timeout SECONDS]
+
+Makes a group without slots of nodes that are running with empty data directories. It asks first.
+`cluster rebalance` or `cluster move` then gives it slots. docs/operations/sharding.md has the steps.
+
+    --yes   do not ask
+";
+
+const MOVE: &str = "\
+cluster move --slots RANGES --to GROUP [--rate MIB] [--yes] [--timeout SECONDS]
+cluster move [--rate MIB | --abort] [--timeout SECONDS]
+
+Moves slots to another group while clients use them. It shows its plan and asks first. Without
+slots, it waits for a move that has begun.
+
+    --slots RANGES   the slots to move, such as 100-199,5000
+    --to GROUP       the ID of the group that gets them
+    --rate MIB       MiB that are copied per second (default 128, 0 = no limit)
+    --yes            do not ask
+    --abort          cancel a move that has not handed over its slots yet
+";
+
+const REBALANCE: &str = "\
+cluster rebalance [--by bytes|load] [--dry-run] [--rate MIB] [--yes] [--timeout SECONDS]
+
+Moves slots until the groups are even, one move after another. It shows its plan and asks first.
+
+    --by bytes|load   even out the data (default), or the commands of the next five seconds
+    --dry-run         only show the plan
+    --rate MIB        MiB that are copied per second (default 128, 0 = no limit)
+    --yes             do not ask
+";
+
+const REMOVE_GROUP: &str = "\
+cluster remove-group GROUP [--dry-run] [--rate MIB] [--yes] [--force] [--timeout SECONDS]
+
+Moves the slots of a group to the others, and removes it. It shows its plan and asks first. Group 0
+cannot be removed.
+
+    --dry-run    only show the plan
+    --rate MIB   MiB that are copied per second (default 128, 0 = no limit)
+    --yes        do not ask
+    --force      remove a group without slots whose nodes are gone
 ";
 
 const MEET: &str = "\

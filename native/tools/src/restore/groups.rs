@@ -1,21 +1,22 @@
-//! `restore` for the archive of a cluster that has been split.
+//! `restore` for the archive of a cluster of several groups.
 //!
-//! A group's ID is its lowest slot, and a restored store knows its slots. So the lowest slot that
-//! no restored group has names the next one, and a time before a split restores only the parent.
+//! A restored store knows its slots, and the groups that it has made. So the groups are found from
+//! the first one on, and a time before a split restores only the parent.
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 use ferric_archive::restore::Target;
 use ferric_archive::{group_location, time};
 use ferric_bucket::Location;
 use ferric_engine::io::PosixIo;
 use ferric_engine::origin::TAKE_OVER_COMMAND;
-use ferric_server::archive::restore::{Summary, set_unfinished};
-use ferric_server::groups::directory_name;
-use ferric_sharding::{GroupId, Record, SlotSet};
+use ferric_server::archive::restore::{Summary, replace_group_record, set_unfinished};
+use ferric_server::groups::{describe, directory_name};
+use ferric_sharding::{GroupId, Record, SlotSet, reconcile};
 
-use super::{Options, check_empty, execute_one};
+use super::{MEMORY_BUDGET_BYTES, Options, check_empty, execute_one, open_tier};
 use crate::export::group_directories;
 use crate::{EXIT_OK, EXIT_PROBLEM, Outcome, print};
 
@@ -44,8 +45,11 @@ pub(super) fn execute(options: &Options, root: &Location, others: &[GroupId]) ->
 fn restore_all(options: &Options, root: &Location, others: &[GroupId], dir: &Path) -> Outcome<u8> {
     check_resumable(dir).map_err(|why| format!("{why}. To add one group, use --group"))?;
     std::fs::create_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
-    let mut times = BTreeMap::new();
-    let outcome = restore_each(options, root, dir, &mut times);
+    let mut found = Found::default();
+    let outcome = restore_each(options, root, others, dir, &mut found);
+    let outcome = outcome.and_then(|status| give_each_slot_once(options, &found).map(|()| status));
+    let times: BTreeMap<_, _> =
+        found.restored.iter().map(|(id, it)| (*id, it.restored.time_ms)).collect();
     // Also after a failure, because the groups that have been restored are of use.
     for id in times.keys() {
         set_unfinished(&PosixIo, &dir.join(directory_name(*id)), false)?;
@@ -58,7 +62,11 @@ fn restore_all(options: &Options, root: &Location, others: &[GroupId], dir: &Pat
         }
         text += "Start a cluster on each directory, and join them with `cluster meet`\n";
     }
-    let unused: Vec<_> = others.iter().copied().filter(|id| !restored.contains(id)).collect();
+    for (id, why) in &found.failed {
+        text += &format!("group {id} was not restored, and has no slots at that point: {why}\n");
+        status = status.max(if options.target.is_none() { EXIT_PROBLEM } else { EXIT_OK });
+    }
+    let unused: Vec<_> = others.iter().copied().filter(|id| found.is_untried(*id)).collect();
     if !unused.is_empty() && options.target.is_none() {
         // The parent's archive may have lost the split, and these would have later writes.
         status = status.max(EXIT_PROBLEM);
@@ -82,45 +90,115 @@ fn check_resumable(dir: &Path) -> Outcome<()> {
     if is_resumable { Ok(()) } else { check_empty(dir).map(drop) }
 }
 
-/// Returns the exit status. `times` gets the time of each restored group's last write. Their
-/// directories stay marked as unfinished, so that an interrupted restore can be run again.
+/// The groups that a restore has come across.
+#[derive(Default)]
+struct Found {
+    restored: BTreeMap<GroupId, Summary>,
+    failed: BTreeMap<GroupId, String>,
+}
+
+impl Found {
+    fn records(&self) -> impl Iterator<Item = &Record> {
+        self.restored.values().map(|summary| &summary.group)
+    }
+
+    fn is_untried(&self, id: GroupId) -> bool {
+        let is_retired = self.records().flat_map(|record| &record.retired).any(|it| it.id == id);
+        !is_retired && !self.restored.contains_key(&id) && !self.failed.contains_key(&id)
+    }
+
+    fn missing(&self) -> SlotSet {
+        self.records().fold(SlotSet::all(), |missing, record| missing.without(&record.slots))
+    }
+
+    /// The next group to restore. `others` have archives.
+    fn next(&self, others: &[GroupId]) -> Option<GroupId> {
+        let named = self.records().flat_map(|record| {
+            let partners = [
+                record.outgoing.as_ref().map(|it| it.target),
+                record.incoming.as_ref().map(|it| it.source),
+            ];
+            record.children.iter().map(|(id, _)| *id).chain(partners.into_iter().flatten())
+        });
+        // A split names its group after its lowest slot. Only a group that has been removed would
+        // have known of the rest.
+        let unnamed = self.missing().first().map(|lowest| [&[lowest], others].concat());
+        let archived = named.filter(|id| others.contains(id));
+        archived.chain(unnamed.into_iter().flatten()).find(|id| self.is_untried(*id))
+    }
+}
+
+/// Returns the exit status. The groups' directories stay marked as unfinished, so that an
+/// interrupted restore can be run again.
 fn restore_each(
     options: &Options,
     root: &Location,
+    others: &[GroupId],
     dir: &Path,
-    times: &mut BTreeMap<GroupId, u64>,
+    found: &mut Found,
 ) -> Outcome<u8> {
-    let (mut missing, mut origins, mut status) = (SlotSet::all(), BTreeMap::new(), EXIT_OK);
-    while let Some(id) = missing.first() {
+    let mut status = EXIT_OK;
+    while let Some(id) = found.next(others) {
         let path = dir.join(directory_name(id));
-        let outcome = execute_one(options, &group_location(root, id), Some(&path));
-        let (own_status, summary) = outcome.map_err(|why| match times.is_empty() {
-            true => format!("group {id}: {why}"),
-            false => format!("group {id}: {why}. The restored groups lack the slots {missing}"),
-        })?;
-        let Summary { group, restored, .. } = summary.ok_or("nothing was restored")?;
-        let Record { slots, origin, children, .. } = group;
+        let (own_status, summary) =
+            match execute_one(options, &group_location(root, id), Some(&path)) {
+                Ok(outcome) => outcome,
+                Err(why) if id == 0 => return Err(format!("group 0: {why}").into()),
+                Err(why) => {
+                    found.failed.insert(id, why.to_string());
+                    continue;
+                }
+            };
+        let summary = summary.ok_or("nothing was restored")?;
         set_unfinished(&PosixIo, &path, true)?;
-        if origin != 0 && origins.get(&id).is_some_and(|expected| *expected != origin) {
+        let Record { origin, id: own_id, .. } = summary.group;
+        let is_other = |child: &(GroupId, u64)| child.0 == id && child.1 != origin;
+        if origin != 0 && found.records().flat_map(|record| &record.children).any(is_other) {
             return Err(format!(
-                "the owner of group {id}'s archive is from an earlier split, which a restore has \
-                 undone. Choose the current group with --group and --timeline (see --list), and \
-                 run {TAKE_OVER_COMMAND} on it"
+                "the owner of group {id}'s archive is from an earlier split or `add-group`, which a \
+                 restore has undone. Choose the current group with --group and --timeline (see \
+                 --list), and run {TAKE_OVER_COMMAND} on it"
             )
             .into());
+        } else if own_id != id {
+            return Err(format!("group {id} was still part of group {own_id}; {ADVICE}").into());
         }
-        if !slots.contains(id) || !slots.without(&missing).is_empty() {
-            return Err(format!(
-                "group {id} has the slots {slots}, but the others lack {missing}; choose a time \
-                 further from the split, or timelines with --group"
-            )
-            .into());
-        }
-        origins.extend(children);
-        times.insert(id, restored.time_ms);
-        (missing, status) = (missing.without(&slots), status.max(own_status));
+        found.restored.insert(id, summary);
+        status = status.max(own_status);
     }
     Ok(status)
+}
+
+const ADVICE: &str = "choose a time further from the split or the move, or timelines with --group";
+
+/// The groups' logs may end on different sides of a handover.
+fn give_each_slot_once(options: &Options, found: &Found) -> Outcome<()> {
+    let mut records: Vec<Record> = found.records().cloned().collect();
+    reconcile(&mut records).map_err(|why| {
+        let failure =
+            found.failed.iter().min_by_key(|(id, _)| Some(**id) != found.missing().first());
+        match failure {
+            Some((id, why)) => {
+                format!("group {id}: {why}. The restored groups lack the slots {}", found.missing())
+            }
+            None => format!("{why}; {ADVICE}"),
+        }
+    })?;
+    for (summary, record) in
+        found.restored.values().zip(&records).filter(|(it, record)| it.group != **record)
+    {
+        let mut engine = ferric_engine::Options::new(&summary.dir, Arc::new(PosixIo));
+        engine.cloud = open_tier(options, &summary.dir)?.map(|(tier, _)| tier as _);
+        engine.max_memory = MEMORY_BUDGET_BYTES;
+        replace_group_record(summary, engine, record)?;
+        if record.slots != summary.group.slots {
+            print(
+                &format!("a move was in progress, so {}\n", describe(record.id, &record.slots)),
+                EXIT_OK,
+            );
+        }
+    }
+    Ok(())
 }
 
 fn list(ids: &[GroupId]) -> String {

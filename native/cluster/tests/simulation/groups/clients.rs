@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use ferric_sharding::{Group, ScanCursor, SlotSet};
+use ferric_sharding::{Map, ScanCursor, ScanVisit, SlotSet};
 
 use super::broken::Broken;
 use super::keys::{ABSENT, KEYS, list, slot_of};
@@ -45,7 +45,7 @@ pub struct Client {
 struct Attempt {
     client: Client,
     /// For a scan, the entry by which it was routed.
-    owner: Option<Group>,
+    visit: Option<ScanVisit>,
 }
 
 pub struct Clients {
@@ -104,36 +104,37 @@ impl Run {
     }
 
     fn route(&mut self, at: usize, client: Client) {
-        let slot = match client.task {
-            Task::Put(Write { key, .. }) | Task::Get { key, .. } => slot_of(key),
-            Task::Scan { cursor, .. } => ScanCursor::unpack(cursor).slot,
-        };
         let own_tag = self.tag(at);
-        let maps = &mut self.servers[at].maps;
-        let owner = if maps.map.groups().is_empty() {
+        let mut alone = Map::default();
+        let mut map = &*self.servers[at].maps.map;
+        if map.groups().is_empty() {
             let members = self.world.nodes[at].status().into_iter().flat_map(|it| it.members);
-            &entry(0, &SlotSet::all(), own_tag, members.map(|it| it.name).collect())
-        } else {
-            let Some(owner) = maps.owner(slot) else { return self.retry(client) };
-            owner
-        };
-        let (tag, mut scanned) = (owner.cluster, None);
-        let mut leaders: Vec<usize> = owner.members.iter().map(|it| index_of(&it.name)).collect();
-        let operation = match client.task {
-            Task::Put(write) => Operation::Put(write),
-            Task::Get { key, .. } => Operation::Get(key),
+            alone.offer(&entry(0, &SlotSet::all(), own_tag, members.map(|it| it.name).collect()));
+            map = &alone;
+        }
+        let (owner, operation, visit) = match client.task {
+            Task::Put(write) => (map.owner_of(slot_of(write.key)), Operation::Put(write), None),
+            Task::Get { key, .. } => (map.owner_of(slot_of(key)), Operation::Get(key), None),
             Task::Scan { cursor, .. } => {
-                let cursor = ScanCursor::unpack(cursor);
-                scanned = Some(owner.clone());
-                let cursor = cursor.scans(owner).then_some(cursor.local);
-                Operation::Scan { epoch: owner.epoch, cursor }
+                let Some(visit) = ScanCursor::unpack(cursor).visit(map) else {
+                    return self.retry(client);
+                };
+                let cursor = (!visit.is_skipped).then_some(visit.local);
+                (
+                    map.group(visit.group),
+                    Operation::Scan { epoch: visit.epoch, cursor },
+                    Some(visit),
+                )
             }
         };
+        let Some(owner) = owner else { return self.retry(client) };
+        let tag = owner.cluster;
+        let mut leaders: Vec<usize> = owner.members.iter().map(|it| index_of(&it.name)).collect();
         leaders.retain(|it| self.servers[*it].leader.is_some() && self.tag(*it) == tag);
         let Some(leader) = self.world.rng.choice(leaders) else { return self.retry(client) };
         self.clients.counter += 1;
         let (attempt, sent_at) = (self.clients.counter, self.world.now);
-        self.clients.attempts.insert(attempt, Attempt { client, owner: scanned });
+        self.clients.attempts.insert(attempt, Attempt { client, visit });
         self.plan(TIMEOUT_MS, Due::Timeout(attempt));
         if matches!(operation, Operation::Scan { cursor: None, .. })
             && self.breaks(Broken::SkipsAreNotConfirmed)
@@ -168,7 +169,7 @@ impl Run {
     }
 
     pub fn receive_reply(&mut self, at: usize, attempt: u64, reply: Reply) -> Outcome {
-        let Some(Attempt { mut client, owner }) = self.clients.attempts.remove(&attempt) else {
+        let Some(Attempt { mut client, visit }) = self.clients.attempts.remove(&attempt) else {
             return Ok(());
         };
         match (reply, &mut client.task) {
@@ -187,8 +188,7 @@ impl Run {
                 self.observe(*key, id, *at_least)?;
             }
             (Reply::Page(keys, local), Task::Scan { cursor, missing }) => {
-                let owner = owner.expect("a scan has its entry");
-                *cursor = ScanCursor::unpack(*cursor).after(&owner, local).pack();
+                *cursor = visit.expect("a scan has its step").after(local).pack();
                 *missing &= !keys;
                 if *cursor != 0 {
                     let delay = self.world.rng.u64(..self.scenario.page_ms);

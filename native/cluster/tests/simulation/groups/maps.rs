@@ -53,15 +53,7 @@ impl MapCache {
 
 pub fn entry(epoch: u64, slots: &SlotSet, cluster: u64, names: Vec<String>) -> Group {
     let members = names.into_iter().map(|name| Member { name, ..Member::default() }).collect();
-    Group {
-        epoch,
-        generation: 0,
-        version: 0,
-        slots: slots.clone(),
-        cluster,
-        leader: String::new(),
-        members,
-    }
+    Group { members, ..Group::of_split(epoch, slots.clone(), cluster) }
 }
 
 impl Run {

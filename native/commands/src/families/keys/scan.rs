@@ -43,7 +43,7 @@ pub fn keys(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
 pub fn scan(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let cursor = parse_cursor(args[1])?;
+    let cursor = ctx.caller.scan_cursor(parse_cursor(args[1])?);
     let (filter, count) = parse_options(&args[2..])?;
     ctx.bound(count, MAX_KEYS)?;
     let db = ctx.db;

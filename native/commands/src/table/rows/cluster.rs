@@ -141,5 +141,10 @@ static SUBCOMMANDS: &[Command] = &[
         ..query("shards", 2, NONDETERMINISTIC, "The nodes by the slots that they serve.")
     },
     admin_query("slaves", "The replicas of a node."),
+    Command {
+        since: "8.2.0",
+        complexity: "O(N) with N keys",
+        ..query("slot-stats", -4, NONDETERMINISTIC, "The keys, bytes and commands of slots.")
+    },
     query("slots", 2, NONDETERMINISTIC, "Which nodes serve which slots."),
 ];

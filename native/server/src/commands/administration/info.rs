@@ -371,9 +371,10 @@ fn cluster(text: &mut Text, ctx: &mut Context<'_, '_>) {
         text.field("ferricstore_groups", routes.slots.len());
         text.field("ferricstore_groups_id", format_args!("{:016x}", routes.map.family));
     }
-    let own = routes.own.filter(|_| routes.is_sharded).map(|at| &routes.slots[at]);
-    if let Some(slots) = own.or(groups.alone.get()) {
-        text.field("ferricstore_group", slots.first().unwrap_or(0));
+    let own = routes.own.filter(|_| routes.is_sharded);
+    let own = own.map(|at| (routes.map.groups()[at].id, &routes.slots[at]));
+    if let Some((id, slots)) = own.or(groups.alone.get().map(|(id, slots)| (*id, slots))) {
+        text.field("ferricstore_group", id);
         text.field("ferricstore_group_slots", slots.len());
     }
 }

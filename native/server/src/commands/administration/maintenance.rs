@@ -79,8 +79,12 @@ fn backup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             path.push(listing::directory_name(group));
         }
     }
-    let slots = routes.is_sharded.then_some(&routes.record.slots).or(server.groups().alone.get());
-    attachments.extend(slots.map(|it| (sidecars::GROUP_LIST, listing::text(it, &routes.slots))));
+    let alone = server.groups().alone.get().map(|(id, slots)| (*id, slots));
+    if let Some((id, slots)) = routes.is_sharded.then_some((group, &routes.record.slots)).or(alone)
+    {
+        let all: Vec<_> = routes.map.groups().iter().map(|it| it.id).zip(&routes.slots).collect();
+        attachments.push((sidecars::GROUP_LIST, listing::text(id, slots, &all)));
+    }
     ctx.caller.job(|engine, done| {
         engine.backup_with(
             &path,

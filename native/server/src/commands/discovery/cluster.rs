@@ -43,6 +43,7 @@ pub(crate) const HANDLERS: Handlers = &[
     ("cluster|setslot", refuse_change),
     ("cluster|shards", shards),
     ("cluster|slaves", replicas),
+    ("cluster|slot-stats", slot_stats),
     ("cluster|slots", slots),
 ];
 
@@ -89,7 +90,10 @@ fn myid(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     topology(ctx).map(|topology| ctx.reply.bulk_str(&topology.own().id))
 }
 
-/// A group's lowest slot never changes.
+fn slot_stats(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    check_enabled(ctx).and_then(|()| super::slot_stats::slot_stats(ctx, args))
+}
+
 fn myshardid(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     check_enabled(ctx)?;
     let routes = ctx.caller.server.groups().routes.load();
@@ -296,6 +300,8 @@ fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         "    List the replicas of a master.",
         "SHARDS",
         "    List the nodes with their slots and health.",
+        "SLOT-STATS SLOTSRANGE <first> <last> | ORDERBY <metric> [LIMIT <count>] [ASC|DESC]",
+        "    Show the keys, bytes and commands of slots. This reads the names of all keys.",
         "SLOTS",
         "    List the nodes that serve each range of slots.",
     ];

@@ -3,5 +3,6 @@
 pub(crate) mod cluster;
 pub(crate) mod roles;
 pub(crate) mod sentinel;
+mod slot_stats;
 #[cfg(test)]
 mod tests;

@@ -12,12 +12,12 @@ use ferric_values::pattern::{self, is_option};
 use super::{archive, check_available, events};
 use crate::base::clock::steady_ms;
 use crate::node::context::{
-    Args, BlockRequest, Caller, Context, Fault, Handlers, Outcome, TimeoutReply,
+    Args, BlockRequest, Caller, Context, Fault, Handlers, Outcome, Rerun, TimeoutReply,
 };
 use crate::node::server::Server;
 use crate::state::blocked::Waiter;
+use crate::state::feed::coverage::{Coverage, Turn};
 use crate::state::feed::cursor::{Cursor, Signer, fault_of};
-use crate::state::feed::splits::Coverage;
 
 pub(crate) const HANDLERS: Handlers = &[("ferricstore.changes", changes)];
 
@@ -81,8 +81,8 @@ fn changes(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let server = ctx.caller.server;
     check_available(server)?;
     ctx.bound(options.pattern.map_or(0, <[u8]>::len), MAX_QUICK_PATTERN)?;
-    options.coverage = Coverage::read(ctx.access, &server.groups().routes.load().record)?;
-    let cursor = Cursor::of_argument(ctx, args[1])?;
+    let (cursor, routes) = (Cursor::of_argument(ctx, args[1])?, server.groups().routes.load_full());
+    options.coverage = Coverage::read(ctx.access, &routes.record, cursor.position.next_frame())?;
     // Also lease the starting position: the client retries from it if the reply is lost.
     server.feed().lease(ctx.access, cursor.position.address());
     let (mut page, error) = read(ctx, args, &options, cursor, None)?;
@@ -100,6 +100,11 @@ fn changes(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             return Err(fault_of(error));
         }
         page = found;
+    }
+    // The event of a move that has ended meanwhile may belong in this page.
+    let current = server.groups().routes.load();
+    if current.is_paused || current.record.epoch != routes.record.epoch {
+        return Err(Fault::Rerun(Rerun::Contended));
     }
     let Page { encoded, len, cursor, end, .. } = page;
     server.feed().lease(ctx.access, cursor.position.address());
@@ -178,14 +183,19 @@ impl Page {
             }
             let (frame, was_at_end) =
                 (reader.position().next_frame(), reader.position().is_at_frame_end());
-            let split = coverage.filter(|_| was_at_end).and_then(|it| it.split_before(frame));
-            // A read that fails may have entered the frame, and the split would then be skipped.
-            let before = split.map(|_| reader.position().clone());
+            let turn = coverage.filter(|_| was_at_end).and_then(|it| it.turn_before(frame));
+            // A read that fails may have entered the frame, and the turn would then be skipped.
+            let before = turn.map(|_| reader.position().clone());
             let outcome = reader.read();
             self.stopped_at = before.filter(|_| outcome.is_err());
-            if let Some(split) = split.filter(|_| matches!(outcome, Ok(Some(_)))) {
-                let first = signer.for_timeline(split.child).sign(&split.position, false);
-                events::write_split(&mut self.encoded, &split.slots, &first);
+            if let Some(turn) = turn.filter(|_| matches!(outcome, Ok(Some(_)))) {
+                match turn {
+                    Turn::Split(split) => {
+                        let first = signer.for_timeline(split.child).sign(&split.position, false);
+                        events::write_split(&mut self.encoded, &split.slots, &first);
+                    }
+                    Turn::Move(handover) => events::write_move(&mut self.encoded, handover),
+                }
                 (self.len, self.cursor.owes_sync) = (self.len + 1, true);
             }
             let Some(event) = outcome? else {
@@ -195,7 +205,7 @@ impl Page {
             let is_shown = |key| is_wanted(key) && coverage.is_none_or(|it| it.has(key, frame));
             let is_written = match (event, coverage) {
                 (Event::Flush { space }, Some(coverage)) => {
-                    events::write_flush(&mut self.encoded, space, &coverage.slots_at(frame));
+                    events::write_flush(&mut self.encoded, space, coverage.slots_at(frame));
                     true
                 }
                 _ => {

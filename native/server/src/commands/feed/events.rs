@@ -6,6 +6,8 @@ use ferric_resp::Encoder;
 use ferric_sharding::SlotSet;
 use ferric_values::{Kind, string, type_name};
 
+use crate::state::feed::handovers::Handover;
+
 /// The key of an event, if it has one.
 pub(super) fn key_of<'e>(event: &Event<'e>) -> Option<&'e [u8]> {
     match *event {
@@ -59,6 +61,23 @@ pub(super) fn write_split(out: &mut Encoder, slots: &SlotSet, first: &[u8]) {
     out.integer(slots.first().unwrap_or(0).into());
     ["slots", &slots.to_string(), "first_cursor"].into_iter().for_each(|word| out.bulk_str(word));
     out.bulk(first);
+}
+
+/// Changes of these slots are in the source's feed before its event, and in the target's after its
+/// own.
+pub(super) fn write_move(out: &mut Encoder, handover: &Handover) {
+    let Handover { id, source, target, slots, first_cursor, .. } = handover;
+    let (id, slots) = (format!("{id:016x}"), slots.to_string());
+    out.map(5 + usize::from(!first_cursor.is_empty()));
+    ["event", "move", "id", &id, "slots", &slots].into_iter().for_each(|word| out.bulk_str(word));
+    for (name, group) in [("from", *source), ("to", *target)] {
+        out.bulk_str(name);
+        out.integer(group.into());
+    }
+    if !first_cursor.is_empty() {
+        out.bulk_str("first_cursor");
+        out.bulk(first_cursor);
+    }
 }
 
 /// Marks the end of a frame.

@@ -80,6 +80,9 @@ impl<'c> Batch<'c> {
         };
         match ownership {
             Ownership::Serves => {
+                if routes.is_strict {
+                    self.count_load(place, entry, args);
+                }
                 if entry.is(Trait::RunsScript)
                     || entry.is(Trait::RunsTransaction)
                     || entry.is(Trait::Wraps)
@@ -101,6 +104,19 @@ impl<'c> Batch<'c> {
                 Some(Ran::Stopped(Next::Waiting))
             }
             Ownership::Elsewhere => self.send_to(routes, place, entry, args),
+        }
+    }
+
+    #[inline]
+    fn count_load(&self, place: Place, entry: &CommandEntry, args: Args<'_>) {
+        let load = &self.server.groups().load;
+        match place {
+            Place::Slot(slot) => load.count(slot),
+            Place::Keys => {
+                let keys = keys_of(entry, args).unwrap_or_default();
+                keys.iter().for_each(|key| load.count(slot_of(args[key.position])));
+            }
+            _ => {}
         }
     }
 
@@ -281,12 +297,13 @@ impl<'c> Batch<'c> {
         repeats: usize,
     ) -> usize {
         let Some(routes) = self.groups.filter(|routes| routes.is_strict) else { return repeats };
-        let is_served = |number: &usize| {
+        let served_slot = |number: usize| {
             let args = ahead.window.args(ahead.next + number);
-            entry.has_one_key(args.len())
-                && routes.ownership_of(slot_of(args[1])) == Ownership::Serves
+            let slot = entry.has_one_key(args.len()).then(|| slot_of(args[1]));
+            slot.filter(|slot| routes.ownership_of(*slot) == Ownership::Serves)
         };
-        (0..repeats).take_while(is_served).count()
+        let load = &self.server.groups().load;
+        (0..repeats).map_while(served_slot).inspect(|slot| load.count(*slot)).count()
     }
 }
 

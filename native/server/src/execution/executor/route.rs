@@ -239,7 +239,7 @@ impl Batch<'_> {
     /// timeout.
     pub(super) fn link(&mut self) -> Result<Arc<Link>, Option<Ran>> {
         let target = self.target.zip(self.groups);
-        let group = target.and_then(|(position, routes)| routes.group(position));
+        let group = self.groups.and_then(|routes| routes.group(self.target.unwrap_or(routes.own)));
         self.session.forward.epoch = group.map_or(0, |group| group.epoch);
         let server = self.server;
         match target.map_or_else(|| server.route(), |(at, routes)| server.route_to(routes, at)) {

@@ -61,7 +61,7 @@ impl Display for Summary {
             (self.keys, self.dir.display(), ferric_archive::time::show(*time_ms));
         write!(out, "restored {keys} keys to {dir}: frame {frame} of {time}, timeline {timeline}")?;
         if self.group.slots != SlotSet::all() {
-            write!(out, "\n{}", listing::describe(&self.group.slots))?;
+            write!(out, "\n{}", listing::describe(self.group.id, &self.group.slots))?;
         }
         notes.iter().try_for_each(|note| write!(out, "\n{note}"))
     }
@@ -178,7 +178,7 @@ fn finish(mut options: Options, restored: Restored) -> Outcome<Summary> {
     checkpointed?;
     let (mut files, record) = (files?, record?);
     if record.is_sharded() {
-        files.push((sidecars::GROUP_LIST, listing::text(&record.slots, &[])));
+        files.push((sidecars::GROUP_LIST, listing::text(record.id, &record.slots, &[])));
     }
     for (name, text) in files {
         let file = File::new(Arc::clone(io), dir.join(name));
@@ -188,10 +188,37 @@ fn finish(mut options: Options, restored: Restored) -> Outcome<Summary> {
     }
     // A copy without the users would otherwise start without a password.
     record_backup_files(&**io, &dir, &[sidecars::USERS, sidecars::SETTINGS])?;
-    // Each server started on this directory, or on a copy of it, gets its own timeline.
+    remove_timeline(&**io, &dir)?;
+    Ok(Summary { restored, dir, keys, remote_bytes, group: record })
+}
+
+/// Gives a restored store another record. `options` name its directory and its cloud tier.
+///
+/// # Errors
+/// The store cannot be opened or written.
+pub fn replace_group_record(summary: &Summary, options: Options, record: &Record) -> Outcome<()> {
+    let (io, dir) = (Arc::clone(&options.io), &summary.dir);
+    let mut options = crate::node::opening::for_values(options, summary.restored.spaces);
+    (options.maintenance, options.spare_segments) = (false, false);
+    (options.scrub_interval, options.replayable) = (Duration::ZERO, true);
+    let engine = Engine::open(Options { shards: summary.restored.shards, ..options })?;
+    stored::read(&engine)?;
+    stored::write(&engine, record)?;
+    engine.close()?;
+    File::new(Arc::clone(&io), dir.join(sidecars::GROUP_LIST)).write(&listing::text(
+        record.id,
+        &record.slots,
+        &[],
+    ))?;
+    record_backup_files(&*io, dir, &[sidecars::USERS, sidecars::SETTINGS])?;
+    Ok(remove_timeline(&*io, dir)?)
+}
+
+/// Each server started on this directory, or on a copy of it, gets its own timeline.
+fn remove_timeline(io: &dyn Io, dir: &Path) -> std::io::Result<()> {
     match io.remove(&dir.join(TIMELINE_FILE)) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(error.into()),
-        _ => Ok(Summary { restored, dir, keys, remote_bytes, group: record }),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        outcome => outcome,
     }
 }
 

@@ -71,7 +71,8 @@ impl Source {
             self.write_search_indexes(&mut writer)?;
         }
         let encoding = Encoding { target, list_node: LIST_NODE, now_ms };
-        let (owned, losses) = (record.trim.map(|_| record.slots.clone()), Losses::default());
+        let (owned, losses) =
+            (record.has_foreign_keys().then(|| record.slots.clone()), Losses::default());
         let mut walk = Walk { request, encoding, writer, keys: 0, owned, losses };
         for db in (0..self.databases).filter(|_| !request.is_functions_only) {
             self.write_database(&mut walk, db)?;
@@ -82,8 +83,8 @@ impl Source {
             return Err(Error::Unsupported(format!("{name} cannot hold {}", left_out.join("; "))));
         }
         walk.writer.end_file().map_err(|error| Error::Failed(format!("cannot write: {error}")))?;
-        let slots = record.is_sharded().then_some(record.slots);
-        Ok(Summary { keys: walk.keys, libraries: libraries.len() as u64, left_out, slots })
+        let (group, slots) = (record.id, record.is_sharded().then_some(record.slots));
+        Ok(Summary { keys: walk.keys, libraries: libraries.len() as u64, left_out, slots, group })
     }
 
     fn write_search_indexes(&self, writer: &mut Writer) -> Result<(), Error> {

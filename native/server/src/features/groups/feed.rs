@@ -33,7 +33,7 @@ pub(super) fn note_split_in_feed(
             let position = engine.feed_position(engine.written(), true);
             let position = position.map_err(|error| format!("cannot read the log: {error}"))?;
             change(&|_, all| {
-                all.retain(|split| split.has_left(&before.slots));
+                all.retain(|split| split.child != Timeline::default());
                 let (parent, child) = (engine.timeline(), Timeline::default());
                 all.push(Split { parent, child, slots: slots.clone(), position: position.clone() });
                 Ok(())

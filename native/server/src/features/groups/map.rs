@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 
 use ferric_sharding::{GroupId, Map, Record};
 
-use super::correct_record;
+use super::correct_record_with;
 use super::record::{commit_record, group_record, refresh_record};
 use crate::base::clock::steady_ms;
 use crate::node::catalog::Items;
@@ -87,7 +87,7 @@ pub fn take_over_group(server: &Server, map: &Map, users: &Items) -> Result<(), 
         commit_record(server, Record::replacing(map.family, lost))?;
     }
     merge_group_map(server, map)?;
-    correct_record(server)?;
+    correct_record_with(server, true)?;
     change_routes(server, |sources| describe_with(server, sources, Map::take_over));
     server.review_leader(steady_ms());
     Ok(())

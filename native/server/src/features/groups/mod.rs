@@ -1,10 +1,13 @@
-//! Splits a group, and keeps its record and the map of all groups; `ferric_sharding` describes the
+//! Splits a group, moves slots, and keeps its record and the map of all groups; `ferric_sharding` describes the
 //! protocol. Routing needs only [`crate::node::groups`].
 
 pub(crate) mod alone;
 mod feed;
+mod handover;
 pub(crate) mod map;
+pub(crate) mod moving;
 pub(crate) mod record;
+pub(crate) mod seed;
 pub(crate) mod start;
 pub(crate) mod survey;
 pub(crate) mod trim;
@@ -13,7 +16,9 @@ use ferric_sharding::Record;
 
 use crate::node::catalog::copied::copy_first_catalog;
 use crate::node::catalog::libraries::copy_first_libraries;
+use crate::node::groups::change_routes;
 use crate::node::server::Server;
+use crate::state::groups::Sources;
 use map::save_map;
 use record::{commit_record, refresh_record};
 use start::tend_reminder;
@@ -46,14 +51,31 @@ pub fn tend_groups(server: &Server) -> Result<(), String> {
     copy_first_catalog(server, &mut upkeep).and(copy_first_libraries(server)).and(saved)
 }
 
-/// Accounts for a split that only the map has. The caller holds `changing`.
+/// Accounts for a handover that only the map has. The caller holds `changing`.
 fn correct_record(server: &Server) -> Result<Record, String> {
+    correct_record_with(server, false)
+}
+
+/// Only with `accepts_loss` does the group take slots whose keys it lacks.
+fn correct_record_with(server: &Server, accepts_loss: bool) -> Result<Record, String> {
     let record = refresh_record(server)?;
+    let taken = record.taking_slots(&server.groups().routes.load().map);
+    if let Some(taken) = taken {
+        return handover::take_slots(server, &record, taken);
+    }
     let corrected = server.groups().sources.lock().knowledge.correction(server.node_name());
     let Some(corrected) = corrected else { return Ok(record) };
+    let is_refused = !accepts_loss && !corrected.slots.without(&record.slots).is_empty();
+    change_routes(server, |Sources { knowledge, .. }| {
+        let entry = knowledge.map.group(record.id).filter(|_| is_refused).cloned();
+        std::mem::replace(&mut knowledge.incomplete, entry.clone()) != entry
+    });
+    if let Some(loss) = server.groups().group_loss().filter(|_| is_refused) {
+        return Err(loss);
+    }
     log::error!(
-        "this group's log lacks a split that the others know of, so it has gone back in time \
-         and lost its writes since then. Its slots are now {}. It deletes its keys of the \
+        "this group's log lacks a split or a move that the others know of, so it has gone back in \
+         time and lost its writes since then. Its slots are now {}. It deletes its keys of the \
          slots {}, with any writes to them that it has acknowledged since it went back",
         corrected.slots,
         record.slots.without(&corrected.slots)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ferric_engine::Op;
 use ferric_runtime::{thread, time};
-use ferric_sharding::{Change, Record};
+use ferric_sharding::{Change, Knowledge, MAX_GROUPS, MoveChange, Record, Split};
 use ferric_values::string;
 
 use super::feed::note_split_in_feed;
@@ -15,6 +15,7 @@ use crate::node::catalog::explain;
 use crate::node::context::Fault;
 use crate::node::groups::{change_routes, describe_group};
 use crate::node::server::Server;
+use crate::state::feed::handovers;
 use crate::state::groups::stored::KEY;
 
 /// How long the moving slots wait for running commands, before the freeze is put off.
@@ -50,6 +51,7 @@ fn read_record(server: &Server) -> Result<(Record, u64), String> {
 pub(crate) fn lead_group(server: &Server) -> Result<(), String> {
     let _changing = server.groups().changing.lock();
     let record = stored_group_record(server);
+    change_routes(server, |sources| sources.knowledge.paused.take().is_some());
     // Without a map, a corrupt key that merely has the same hash is far more likely.
     let is_single = server.groups().routes.load().map.groups().is_empty();
     install_record(server, record.clone().ok().or_else(|| is_single.then(Record::default)));
@@ -103,17 +105,15 @@ pub fn group_record(server: &Server) -> Result<Record, String> {
 pub fn change_group(server: &Server, change: Change) -> Result<Record, String> {
     let _changing = server.groups().changing.lock();
     let before = refresh_record(server)?;
-    if matches!(change, Change::Plan(_) | Change::Freeze(_)) && server.engine().has_source() {
-        return Err("a group cannot be split during a live migration".into());
-    }
-    if let Some(loss) = server.groups().group_loss().filter(|_| matches!(change, Change::Plan(_))) {
-        return Err(loss);
-    }
+    check_change(server, &before, &change)?;
     let after = before.apply(change, server.node_name())?;
     if after == before {
         return Ok(after);
     }
-    if after.frozen().is_some() && before.frozen().is_none() && !freeze(server, &after) {
+    if after.frozen().is_some()
+        && before.frozen().is_none()
+        && !freeze(server, |it| it.set_record(Some(after.clone())))
+    {
         refresh_record(server)?;
         return Err("a long command is still running on the leader".into());
     }
@@ -122,12 +122,66 @@ pub fn change_group(server: &Server, change: Change) -> Result<Record, String> {
     commit_record(server, after)
 }
 
-/// Stops serving the moving slots. Returns false if a command that began earlier still runs.
-fn freeze(server: &Server, frozen: &Record) -> bool {
+/// Checks what the record alone does not show.
+///
+/// # Errors
+/// Why the change is refused.
+pub fn check_change(server: &Server, record: &Record, change: &Change) -> Result<(), String> {
+    let (routes, is_migrating) = (server.groups().routes.load(), server.engine().has_source());
+    let is_plan = matches!(change, Change::Plan(_) | Change::Move(MoveChange::Plan(_)));
+    if let Some(loss) = routes.loss().filter(|_| is_plan) {
+        return Err(loss);
+    }
+    Err(match change {
+        Change::Plan(_) | Change::Freeze(_) if is_migrating => {
+            "a group cannot be split during a live migration".into()
+        }
+        Change::Move(MoveChange::Plan(_) | MoveChange::Accept(_)) if is_migrating => {
+            "slots cannot move during a live migration".into()
+        }
+        Change::Move(MoveChange::Plan(planned)) if routes.map.group(planned.target).is_none() => {
+            format!("there is no group {}", planned.target)
+        }
+        Change::Plan(_) if routes.map.groups().len() >= MAX_GROUPS => {
+            format!("a cluster has at most {MAX_GROUPS} groups")
+        }
+        Change::Plan(Split { slots, .. }) if record.split.is_none() => {
+            let is_used =
+                |id: &u16| routes.map.has_id(*id) || record.children.iter().any(|it| it.0 == *id);
+            let Some(id) = slots
+                .first()
+                .filter(|id| *id != record.id && record.slots.contains(*id))
+                .filter(is_used)
+            else {
+                return Ok(());
+            };
+            format!(
+                "a split names its group after its lowest slot, and {id} is taken; leave that slot out"
+            )
+        }
+        Change::Move(MoveChange::Close) if record.slots.is_empty() && !record.is_closed => {
+            let late =
+                server.with_access(|it| handovers::late_consumer(it, server.engine().timeline()));
+            let Some(name) = late.map_err(explain)? else { return Ok(()) };
+            format!(
+                "the consumer {} has yet to read the last move in the feed of group {}; let it \
+                 catch up or delete it there, and run this again",
+                name.escape_ascii(),
+                record.id
+            )
+        }
+        Change::Strict(false) if routes.is_sharded => Record::NEEDS_STRICT_MODE.into(),
+        _ => return Ok(()),
+    })
+}
+
+/// Stops serving the moving slots, which `stop` takes out of the node's knowledge. Returns false if
+/// a command that began earlier still runs. The caller holds `changing`.
+pub(super) fn freeze(server: &Server, stop: impl FnOnce(&mut Knowledge)) -> bool {
     let mut earlier = Arc::default();
     change_routes(server, |sources| {
         earlier = std::mem::take(&mut sources.guard);
-        sources.knowledge.set_record(Some(frozen.clone()));
+        stop(&mut sources.knowledge);
         sources.record_since_ms = None;
         server.groups().is_stalled.store(false, Relaxed);
         true
@@ -143,19 +197,36 @@ fn freeze(server: &Server, frozen: &Record) -> bool {
     }
     // They are routed again, so that none pops an element of a moving key.
     server.node.blocked.wake_all();
-    // Changes on the new group would go unnoticed.
+    // Changes on the other group would go unnoticed.
     server.node.watches.break_all();
     true
 }
 
 /// The caller holds `changing`.
 pub(super) fn commit_record(server: &Server, record: Record) -> Result<Record, String> {
+    commit_record_with(server, record, None)
+}
+
+/// Also puts another reserved key, in the same write.
+pub(super) fn commit_record_with(
+    server: &Server,
+    record: Record,
+    other: Option<(&[u8], &[u8])>,
+) -> Result<Record, String> {
     let value = record.encode();
     let written = server.with_access(|access| {
-        let key = access.reserved_key(KEY);
+        let put = |(name, value)| Op::Put {
+            key: access.reserved_key(name),
+            meta: string::meta(0),
+            value,
+        };
+        let puts: Vec<Op<'_>> = other.into_iter().chain([(KEY, &value[..])]).map(put).collect();
         // A full disk must not keep a group from trimming.
         access.set_adds_data(false);
-        Ok(access.acquire(&key)?.write(&[Op::Put { key, meta: string::meta(0), value: &value }])?)
+        let mut locked = access.acquire_all(puts.iter().map(Op::key))?;
+        // The record may be from an earlier leadership, if this thread has been held up.
+        server.serves().then_some(()).ok_or(Fault::error("ERR this node is not the leader"))?;
+        Ok(locked.write(&puts)?)
     });
     written.map_err(explain)?;
     refresh_record(server)

@@ -1,4 +1,4 @@
-//! Measures how much data each slot has, for the plan of a split.
+//! Measures how much data each slot has, for the plan of a split or a move.
 //!
 //! A large store is sampled. If the sample does not account for the store's size, a few keys have
 //! much of it, and all keys are measured, as they are in a small store.
@@ -7,7 +7,7 @@ use ferric_commands::slot::{shard_of, slot_of};
 use ferric_commands::stored::paged_bytes;
 use ferric_engine::ReadError;
 use ferric_runtime::random::random_u64;
-use ferric_sharding::{Size, SlotSizes};
+use ferric_sharding::{Size, SlotSet, SlotSizes};
 
 use crate::base::clock::steady_ms;
 use crate::node::catalog::explain;
@@ -32,18 +32,37 @@ pub enum Measurement {
     Complete(SlotSizes),
 }
 
-/// Continues to measure the slots for the split with this ID. Reads from disk.
+/// What a measurement of a large store has to get right.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Precision {
+    /// The size of wide ranges of slots, for which a sample is enough.
+    Ranges,
+    /// The keys of each slot. All names are read, and a sample gives the size of an average key.
+    EachSlot,
+}
+
+/// Continues the measurement with this random ID. Reads from disk.
 ///
 /// # Errors
 /// The store cannot be read.
-pub fn measure_slots(server: &Server, split: u64) -> Result<Measurement, String> {
+pub fn measure_slots(
+    server: &Server,
+    id: u64,
+    precision: Precision,
+) -> Result<Measurement, String> {
     let mut surveys = server.groups().surveys.lock();
-    let earlier = surveys.iter().position(|survey| survey.split == split);
+    let earlier = surveys.iter().position(|survey| survey.id == id);
     let mut survey = match earlier.and_then(|at| surveys.remove(at)) {
         Some(survey) => survey,
         None => match estimate_slots(server)? {
-            Some(sizes) => return Ok(Measurement::Complete(sizes)),
-            None => Survey { split, ..Survey::default() },
+            Some(sizes) if precision == Precision::Ranges => {
+                return Ok(Measurement::Complete(sizes));
+            }
+            estimate => {
+                let total = estimate.map(|sizes| sizes.of(&SlotSet::all()));
+                let mean_bytes = total.map(|total| total.bytes / total.keys.max(1));
+                Survey { id, mean_bytes, ..Survey::default() }
+            }
         },
     };
     let deadline_ms = steady_ms() + STEP_MS;
@@ -81,13 +100,13 @@ fn estimate_slots(server: &Server) -> Result<Option<SlotSizes>, String> {
 }
 
 fn measure_batch(server: &Server, survey: &mut Survey) -> Result<(), String> {
-    let Survey { database, cursor, .. } = *survey;
+    let Survey { database, cursor, mean_bytes, .. } = *survey;
     let scanned = server.with_access(|access| {
         access.set_blocking(true);
         let mut names = Vec::new();
         let mut note = |name: &[u8], _| names.push(name.to_vec());
         let next = access.scan_names(database, cursor, BATCH_KEYS, &mut note)?;
-        for name in &names {
+        for name in names.iter().filter(|_| mean_bytes.is_none()) {
             let key = access.key(database, shard_of(name, server.shards()), name);
             if !access.is_fetch_full() {
                 access.look_for_short_value(&key);
@@ -100,7 +119,8 @@ fn measure_batch(server: &Server, survey: &mut Survey) -> Result<(), String> {
     });
     let (next, names) = scanned.map_err(explain)?;
     for name in &names {
-        survey.sizes.add(slot_of(name), size_of_key(server, database, name)?);
+        let bytes = mean_bytes.map_or_else(|| size_of_key(server, database, name), Ok)?;
+        survey.sizes.add(slot_of(name), bytes);
     }
     survey.keys += names.len() as u64;
     (survey.database, survey.cursor) = (database + u16::from(next == 0), next);

@@ -1,4 +1,4 @@
-//! Deletes the keys that a split has given to the other group.
+//! Deletes the keys that a split or a move has given to another group.
 
 use ferric_commands::slot::{shard_of, slot_of};
 use ferric_engine::Op;
@@ -78,7 +78,7 @@ pub(super) fn trim_batch(server: &Server, slots: &SlotSet, trim: Trim) -> Result
 /// which a large store would tolerate for as long as it is being written to.
 pub(super) fn compact_after_trim(server: &Server, trimming_ms: &mut Option<u64>) {
     // A leader reports a record that cannot be read.
-    let Some(Ok(record)) = server.groups().is_sharded().then(|| stored_group_record(server)) else {
+    let Some(Ok(record)) = server.groups().has_groups().then(|| stored_group_record(server)) else {
         return;
     };
     let (now_ms, delay_ms) = (steady_ms(), if server.serves() { 0 } else { FOLLOWER_DELAY_MS });
@@ -87,7 +87,7 @@ pub(super) fn compact_after_trim(server: &Server, trimming_ms: &mut Option<u64>)
     } else if trimming_ms.take_if(|at_ms| now_ms >= *at_ms + delay_ms).is_some() {
         server.engine().compact_now(Box::new(|result| match result {
             Ok(()) => log::info!("freed the disk space of the other group's keys"),
-            Err(error) => log::warn!("cannot compact after the split: {error}"),
+            Err(error) => log::warn!("cannot compact after deleting another group's keys: {error}"),
         }));
     }
 }

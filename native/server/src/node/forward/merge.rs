@@ -3,7 +3,7 @@
 use ferric_commands::table::Merge;
 use ferric_resp::{Encoder, Protocol};
 use ferric_runtime::random::random_u64;
-use ferric_sharding::{Group, ScanCursor};
+use ferric_sharding::ScanVisit;
 
 use super::round::replies_in;
 use crate::base::errors::OwnError;
@@ -112,8 +112,8 @@ pub(crate) fn note_partial_success(parts: &[PartReply], start: usize, out: &mut 
     }
 }
 
-/// The reply to a SCAN at `cursor`, given that of `owner`, which was scanned or skipped.
-pub(super) fn scan_reply(cursor: ScanCursor, owner: &Group, reply: &[u8]) -> Vec<u8> {
+/// The reply to a SCAN, given that of the group which was scanned or skipped.
+pub(super) fn scan_reply(visit: &ScanVisit, reply: &[u8]) -> Vec<u8> {
     let mut elements = replies_in(reply);
     let (Some(local), Some(keys), false) = (elements.next(), elements.next(), is_error(reply))
     else {
@@ -121,13 +121,10 @@ pub(super) fn scan_reply(cursor: ScanCursor, owner: &Group, reply: &[u8]) -> Vec
     };
     let digits = local.split(|byte| *byte == b'\n').nth(1).unwrap_or_default();
     let local = std::str::from_utf8(digits).ok().and_then(|it| it.trim_end().parse().ok());
-    let (local, keys) = match cursor.scans(owner) {
-        true => (local.unwrap_or(0), keys),
-        false => (0, &b"*0\r\n"[..]),
-    };
+    let keys = if visit.is_skipped { b"*0\r\n" } else { keys };
     let mut merged = encoder(&mut Vec::new());
     merged.array(2);
-    merged.bulk_str(&cursor.after(owner, local).pack().to_string());
+    merged.bulk_str(&visit.after(local.unwrap_or(0)).pack().to_string());
     merged.raw(keys);
     merged.into_inner()
 }

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use ferric_commands::table::{Merge, Spread};
 use ferric_resp::Protocol;
+use ferric_sharding::GroupId;
 use smallvec::SmallVec;
 
 use super::has_effects;
@@ -43,6 +44,8 @@ struct Outcome {
     /// The reply of a command that was not divided.
     reply: SmallVec<[u8; 24]>,
     parts: Vec<PartReply>,
+    /// The groups that have answered a command for all of them.
+    groups: Vec<GroupId>,
 }
 
 struct Leg {
@@ -106,13 +109,12 @@ impl Scatter {
         let outcome = &mut self.outcomes[command];
         outcome.missing -= 1;
         match part {
-            Part::Scan(cursor, Some(owner)) => {
-                outcome.reply = scan_reply(cursor, &owner, reply).into();
-            }
+            Part::Scan(_, Some(visit)) => outcome.reply = scan_reply(&visit, reply).into(),
             Part::Slot(_) | Part::Scan(_, None) => outcome.reply = reply.into(),
             Part::Keys(keys) => outcome.parts.push(PartReply { keys, reply: reply.into() }),
             // The first group's reply comes first, because it is the authority.
-            Part::Slots(slots) => {
+            Part::Slots(slots, group) => {
+                outcome.groups.extend(group);
                 let at = if slots.contains(0) { 0 } else { outcome.parts.len() };
                 outcome.parts.insert(at, PartReply { keys: Vec::new(), reply: reply.into() });
             }

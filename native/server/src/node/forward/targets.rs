@@ -30,6 +30,8 @@ pub(super) struct Demand {
     groups: BTreeMap<GroupId, Need>,
     /// The names and addresses of the nodes to connect to.
     peers: Vec<(String, String)>,
+    /// The sum of the groups' epochs at the last review.
+    epochs: u64,
     /// Called when the links are to be reviewed.
     wake: Option<Wake>,
 }
@@ -201,7 +203,7 @@ impl Server {
     }
 
     /// Finds the other groups' leaders, and decides which nodes to connect to. Returns whether a
-    /// leader has changed, and what that means for subscribers.
+    /// leader or the owner of a slot has changed, and what that means for subscribers.
     pub(super) fn review_targets(&self, state: &mut State, now_ms: u64) -> (bool, Hearing) {
         let (router, routes) = (&self.node.router, self.groups().routes.load_full());
         let own_link = state.peers.iter().rfind(|peer| peer.link.is_own());
@@ -248,6 +250,7 @@ impl Server {
             // Commands may still wait on the old links for `flush_forwarded`.
             before.iter().for_each(|(_, link)| link.outbox.wake());
         }
-        (has_changed, hearing)
+        let epochs = routes.map.groups().iter().map(|group| group.epoch).sum();
+        (has_changed | (std::mem::replace(&mut demand.epochs, epochs) != epochs), hearing)
     }
 }

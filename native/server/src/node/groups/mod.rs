@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_engine::Access;
-use ferric_sharding::{Group, Map, Member, Phase, Record};
+use ferric_sharding::{Group, Knowledge, Map, Member, Phase, Record};
 
 use crate::node::server::Server;
 use crate::state::groups::routes::Routes;
@@ -39,7 +39,16 @@ pub(crate) fn receive_map(
 ) -> bool {
     let mut is_related = false;
     let has_changed = change_routes(server, |sources| {
+        let own_epoch = |it: &Knowledge| {
+            it.map.groups().iter().find(|own| own.cluster == it.tag).map(|own| own.epoch)
+        };
+        let before = own_epoch(&sources.knowledge);
         let receipt = sources.knowledge.receive(map, is_from_own_group, server.node_name());
+        if own_epoch(&sources.knowledge) != before {
+            // Commands for the slots that this group has been given begin to wait only now.
+            sources.record_since_ms = None;
+            server.groups().is_stalled.store(false, Relaxed);
+        }
         is_related = receipt.is_related;
         receipt.has_changed
     });
@@ -76,10 +85,9 @@ pub(crate) fn describe_with(
     let (family, cluster) = (record.family, knowledge.tag);
     let mut members = server.gate().group_members();
     let child = new_group(record, &mut members);
-    let (epoch, slots, leader) = (record.epoch, record.slots.clone(), name.to_owned());
-    let own = Group { epoch, generation: 0, version: 0, slots, cluster, leader, members };
-    let map = &mut knowledge.map;
-    put(map, family, own) | child.is_some_and(|child| map.offer(&child))
+    let own = Group { leader: name.to_owned(), members, ..Group::of(record, cluster) };
+    let (record, map) = (record.clone(), &mut knowledge.map);
+    put(map, family, own) | child.is_some_and(|child| map.offer(&child)) | map.announce(&record)
 }
 
 /// The first entry of a group that has just received its slots. Its nodes leave `members`.
@@ -92,15 +100,9 @@ fn new_group(record: &Record, members: &mut Vec<Member>) -> Option<Group> {
         address: node.address.clone(),
         ..Member::default()
     });
-    let (epoch, slots, leader) = (record.epoch, split.slots.clone(), String::new());
     Some(Group {
-        epoch,
-        generation: 0,
-        version: 0,
-        slots,
-        cluster,
-        leader,
         members: members.collect(),
+        ..Group::of_split(record.epoch, split.slots.clone(), cluster)
     })
 }
 

@@ -43,8 +43,10 @@ pub(crate) enum Framing {
 }
 
 pub(crate) fn put_summary(reply: &mut Encoder, summary: &Summary) {
-    reply.map(3 + usize::from(summary.slots.is_some()));
+    reply.map(3 + 2 * usize::from(summary.slots.is_some()));
     if let Some(slots) = &summary.slots {
+        reply.bulk_str("group");
+        reply.integer(summary.group.into());
         reply.bulk_str("slots");
         reply.bulk_str(&slots.to_string());
     }

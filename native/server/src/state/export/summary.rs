@@ -19,6 +19,8 @@ pub struct Summary {
     pub left_out: Vec<String>,
     /// The slots that were exported, if the store is one group of several.
     pub slots: Option<ferric_sharding::SlotSet>,
+    /// The ID of the store's group.
+    pub group: ferric_sharding::GroupId,
 }
 
 /// The cause of a failed export.

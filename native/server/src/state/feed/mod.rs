@@ -7,7 +7,9 @@
 pub(crate) mod archive;
 mod backlog;
 pub(crate) mod consumers;
+pub(crate) mod coverage;
 pub(crate) mod cursor;
+pub(crate) mod handovers;
 mod losses;
 pub(crate) mod retention;
 mod sleepers;

@@ -4,12 +4,11 @@
 //! frame, and no reader runs while slots are frozen. So the parent's feed has the moved keys
 //! exactly up to there, and the new group's feed from there on.
 
-use ferric_commands::slot::slot_of;
 use ferric_commands::{Fault, Outcome};
 use ferric_engine::Access;
 use ferric_engine::feed::Position;
 use ferric_engine::history::Timeline;
-use ferric_sharding::{Record, SlotSet};
+use ferric_sharding::SlotSet;
 use ferric_values::string;
 
 const KEY: &[u8] = b"feed splits";
@@ -24,7 +23,7 @@ pub(crate) struct Split {
 }
 
 impl Split {
-    /// False if the split is in progress or was aborted.
+    /// False if the split is in progress or was aborted, given the group's slots just after it.
     pub(crate) fn has_left(&self, own: &SlotSet) -> bool {
         self.slots.intersection(own).is_empty()
     }
@@ -50,7 +49,7 @@ impl Split {
     }
 }
 
-/// From the oldest to the newest. Each but the last has taken slots, which bounds their number.
+/// From the oldest to the newest. Each but the last has made a group, which bounds their number.
 pub(crate) fn read(access: &mut Access<'_>) -> Result<Vec<Split>, Fault> {
     let key = access.reserved_key(KEY);
     let value = access.acquire(&key)?.get(&key)?.map(|entry| entry.image().into_owned());
@@ -65,42 +64,4 @@ pub(crate) fn write(access: &mut Access<'_>, splits: &[Split]) -> Outcome {
     let (key, mut bytes) = (access.reserved_key(KEY), Vec::new());
     splits.iter().for_each(|split| split.encode(&mut bytes));
     Ok(access.acquire(&key)?.put(&key, string::meta(0), &bytes)?)
-}
-
-/// The slots that a group's feed covers over time.
-pub(crate) struct Coverage {
-    own: SlotSet,
-    splits: Vec<Split>,
-}
-
-impl Coverage {
-    /// `None` if the feed has always covered all slots.
-    pub(crate) fn read(access: &mut Access<'_>, record: &Record) -> Result<Option<Self>, Fault> {
-        if !record.is_sharded() {
-            return Ok(None);
-        }
-        let mut splits = read(access)?;
-        splits.retain(|it| it.parent == access.timeline() && it.has_left(&record.slots));
-        Ok(Some(Coverage { own: record.slots.clone(), splits }))
-    }
-
-    fn sets_at(&self, frame: u64) -> impl Iterator<Item = &SlotSet> {
-        let later = self.splits.iter().filter(move |it| frame < it.position.next_frame());
-        std::iter::once(&self.own).chain(later.map(|split| &split.slots))
-    }
-
-    /// Whether the key belonged to this group when the frame was written.
-    pub(crate) fn has(&self, key: &[u8], frame: u64) -> bool {
-        let slot = slot_of(key);
-        self.sets_at(frame).any(|slots| slots.contains(slot))
-    }
-
-    pub(crate) fn slots_at(&self, frame: u64) -> SlotSet {
-        self.sets_at(frame).flat_map(SlotSet::iter).collect()
-    }
-
-    /// The split that lies just before this frame.
-    pub(crate) fn split_before(&self, frame: u64) -> Option<&Split> {
-        self.splits.iter().find(|split| split.position.next_frame() == frame)
-    }
 }

@@ -15,16 +15,16 @@ pub fn directory_name(id: GroupId) -> String {
     format!("group-{id}")
 }
 
-/// The sentence for the store of the group that has these slots.
-pub fn describe(slots: &SlotSet) -> String {
-    let id = slots.first().unwrap_or(0);
-    format!("this store is only part of a cluster: group {id}, with the slots {slots}")
+/// The sentence for the store of a group.
+pub fn describe(id: GroupId, slots: &SlotSet) -> String {
+    let slots = if slots.is_empty() { "no slots".into() } else { format!("the slots {slots}") };
+    format!("this store is only part of a cluster: group {id}, with {slots}")
 }
 
 /// The contents of [`GROUP_LIST`]: that sentence, and a line for each known group.
-pub(crate) fn text(own: &SlotSet, all: &[SlotSet]) -> Vec<u8> {
-    let line = |it: &SlotSet| format!("{} {it}\n", directory_name(it.first().unwrap_or(0)));
-    (describe(own) + "\n" + &all.iter().map(line).collect::<String>()).into_bytes()
+pub(crate) fn text(id: GroupId, own: &SlotSet, all: &[(GroupId, &SlotSet)]) -> Vec<u8> {
+    let line = |(id, slots): &(GroupId, &SlotSet)| format!("{} {slots}\n", directory_name(*id));
+    (describe(id, own) + "\n" + &all.iter().map(line).collect::<String>()).into_bytes()
 }
 
 /// [`describe`] for a node's data directory, a backup or a restore. `None` if it has all slots.
@@ -33,7 +33,7 @@ pub fn describe_directory(io: &Arc<dyn Io>, dir: &Path) -> Option<String> {
     let of_node = read(MAP_FILE).and_then(|bytes| {
         let (tag, map) = saved::decode(&bytes).filter(|(_, map)| map.is_sharded())?;
         let own = map.groups().iter().find(|it| it.cluster == tag)?;
-        Some(describe(&own.slots))
+        Some(describe(own.id, &own.slots))
     });
     of_node.or_else(|| Some(String::from_utf8(read(GROUP_LIST)?).ok()?.lines().next()?.to_owned()))
 }

@@ -1,6 +1,7 @@
 //! A node's knowledge of the groups of its cluster. See [`crate::node::groups`].
 
 pub(crate) mod listing;
+mod load;
 pub(crate) mod routes;
 pub(crate) mod saved;
 pub(crate) mod stored;
@@ -15,8 +16,9 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use ferric_commands::notifications::Post;
 use ferric_commands::slot::slot_of;
 use ferric_runtime::sync::Mutex;
-use ferric_sharding::{Knowledge, Map, SlotSet, SlotSizes};
+use ferric_sharding::{GroupId, Knowledge, Map, SlotSet, SlotSizes};
 
+use load::SlotLoad;
 use routes::Routes;
 use violations::{ViolationReport, Violations};
 
@@ -32,10 +34,11 @@ pub struct Groups {
     /// The record that a follower's read has last found in the store.
     pub(crate) followed: ArcSwapOption<Followed>,
     pub(crate) violations: Violations,
+    pub(crate) load: SlotLoad,
     /// The unfinished ones, the latest first.
     pub(crate) surveys: Mutex<VecDeque<Survey>>,
-    /// On a single server: the slots of the group that its store comes from.
-    pub(crate) alone: std::sync::OnceLock<SlotSet>,
+    /// On a single server: the group that its store comes from, and its slots.
+    pub(crate) alone: std::sync::OnceLock<(GroupId, SlotSet)>,
 }
 
 /// What the routes are made of.
@@ -65,11 +68,12 @@ pub(crate) struct Upkeep {
     pub(crate) trimming_ms: Option<u64>,
 }
 
-/// A measurement of all keys for the plan of a split.
+/// A measurement of all keys.
 #[derive(Default)]
 pub(crate) struct Survey {
-    /// The ID of that split.
-    pub(crate) split: u64,
+    pub(crate) id: u64,
+    /// If set, each key counts as so many bytes, and no value is read.
+    pub(crate) mean_bytes: Option<u64>,
     pub(crate) database: u16,
     pub(crate) cursor: u64,
     pub(crate) keys: u64,
@@ -99,6 +103,7 @@ impl Default for Groups {
             is_stalled: AtomicBool::new(false),
             followed: ArcSwapOption::empty(),
             violations: Violations::default(),
+            load: SlotLoad::default(),
             surveys: Mutex::default(),
             alone: std::sync::OnceLock::new(),
         }
@@ -109,13 +114,25 @@ impl Groups {
     /// The slots that this group owns, while its store may have keys of other groups.
     pub(crate) fn trimming(&self) -> Option<SlotSet> {
         let routes = self.routes.load();
-        routes.record.trim.map(|_| routes.record.slots.clone())
+        routes.record.has_foreign_keys().then(|| routes.record.slots.clone())
     }
 
-    /// Whether a keyspace event is about a key that only awaits the trim here.
+    /// Whether a move is bringing this key's slot here.
+    pub(crate) fn is_incoming(&self, key: &[u8]) -> bool {
+        let routes = self.routes.load();
+        routes.record.incoming.as_ref().is_some_and(|it| it.slots.contains(slot_of(key)))
+    }
+
+    /// About how many commands this node has executed for each slot since it started. They are
+    /// counted only in strict mode, and with several groups.
+    pub fn slot_commands(&self) -> Vec<u64> {
+        (0..ferric_sharding::SLOTS).map(|slot| self.load.of(slot)).collect()
+    }
+
+    /// Whether a keyspace event is about a key of another group's slot.
     pub(crate) fn hides(&self, post: Post<'_>) -> bool {
         let routes = self.routes.load();
-        if routes.record.trim.is_none() {
+        if !routes.record.has_foreign_keys() {
             return false;
         }
         let key = match post.channel.strip_prefix(b"__keyspace@") {

@@ -37,6 +37,8 @@ pub(crate) struct Routes {
     served: SlotSet,
     /// The group serves all of its slots.
     is_whole: bool,
+    /// A move is handing over slots.
+    pub(crate) is_paused: bool,
     /// Another Raft cluster has taken the place of this group.
     pub(crate) is_displaced: bool,
     /// Why this node serves nothing, if its store is from before its group.
@@ -56,7 +58,8 @@ impl Routes {
             (knowledge.record().cloned().unwrap_or_default(), knowledge.served(name));
         let own = map.groups().iter().position(|group| group.cluster == *tag);
         let is_sharded = map.is_sharded() || own.is_none() && !map.groups().is_empty();
-        let (is_whole, owners) = (served == record.slots, map.owners());
+        let is_paused = knowledge.paused.is_some();
+        let (is_whole, owners) = (served == record.slots && !is_paused, map.owners());
         Routes {
             encoded: if map.groups().is_empty() { [].into() } else { map.encode().into() },
             map: map.clone(),
@@ -66,6 +69,7 @@ impl Routes {
             is_sharded,
             is_strict: is_sharded || record.refuses_several_slots() || !is_whole,
             is_whole,
+            is_paused,
             is_displaced: knowledge.is_displaced(name),
             loss: knowledge.loss(name).map(|loss| explain(loss, reminder_path.as_deref())),
             served,
@@ -147,6 +151,9 @@ impl Routes {
                  status",
                 split.slots.first().unwrap_or(0)
             ),
+            None if self.is_paused || self.record.incoming.is_some() => {
+                "CLUSTERDOWN A move of slots is stuck. See bin/ferricstore cluster status".into()
+            }
             None => self.unreachable(None),
         }
     }
@@ -160,6 +167,13 @@ fn explain(loss: Loss, reminder: Option<&Path>) -> String {
         Loss::Remembered(id) => {
             let path = reminder.unwrap_or(Path::new("")).display();
             (id, format!("delete {path} to give up the other groups"))
+        }
+        Loss::Incomplete(id) => {
+            return format!(
+                "the store of group {id} is from before slots moved to it, so it lacks their keys; \
+                 restore a later backup of it, or all groups from this one. `cluster meet NODE \
+                 --force` serves the slots without those keys instead"
+            );
         }
     };
     format!(

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use ferric_engine::{Engine, ReadError};
+use ferric_engine::{Access, Engine, Lsn, ReadError};
 use ferric_sharding::Record;
 use ferric_values::string;
 
@@ -14,8 +14,17 @@ pub(crate) const KEY: &[u8] = b"group";
 /// # Errors
 /// The record cannot be read.
 pub(crate) fn read(engine: &Engine) -> Result<Record, String> {
-    let (mut access, mut attempts) = (engine.enter(0), 0);
-    let key = access.reserved_key(KEY);
+    read_in(&mut engine.enter(0))
+}
+
+/// The address from which a move of this group needs the log. Waits for the disk.
+pub(crate) fn held_log(access: &mut Access<'_>) -> Option<Lsn> {
+    // A leader reports a record that cannot be read.
+    read_in(access).ok()?.outgoing?.held_log
+}
+
+fn read_in(access: &mut Access<'_>) -> Result<Record, String> {
+    let (key, mut attempts) = (access.reserved_key(KEY), 0);
     loop {
         match access.read(&key, false, |entry| entry.map(|it| Cow::into_owned(it.image()))) {
             Err(ReadError::Cold) => access.wait_for_missing(attempts),

@@ -14,16 +14,18 @@ use ferric_harness::rng::{Rng, fresh_seed};
 use ferric_harness::server::{Product, Scratch};
 
 const HELP: &str = "\
-Splits a cluster into groups under load, and checks that the history is linearizable and that
-nothing is lost or applied twice.
+Splits a cluster into groups and moves slots under load, and checks that the history is linearizable
+and that nothing is lost or applied twice.
 
   --scene NAME       faults: two splits with kills and partitions in every phase
                      abort:  an aborted split, and then one with the same nodes
+                     moves:  from one group to three and back, with kills and partitions
+                     grow:   the same with small groups, and without faults
                      quiet:  a split without faults, and then the outage of each group
                      disk:   the disk space after a split
                      short:  small groups, with kills and an outage (the default)
-  --loopback         run those two without namespaces, which need root, and so without partitions
-  --max-pause-ms N   fail if a split without faults delays a request for longer
+  --loopback         run the first three without namespaces, which need root, and so without partitions
+  --max-pause-ms N   fail if a split or a move without faults delays a request for longer
   --megabytes N      the data of `disk` (64)
   --seed N           the faults and the clients' behavior; by default another one each time
   --server PATH      the start script of the release under test
@@ -61,6 +63,8 @@ fn run() -> Result<ExitCode, Box<dyn Error>> {
         "quiet" => Scene::Quiet,
         "disk" => Scene::Disk,
         "short" => Scene::Short,
+        "moves" => Scene::Moves,
+        "grow" => Scene::Grow,
         other => return Err(format!("there is no scene '{other}'; see --help").into()),
     };
     let seed = options.number("seed")?.unwrap_or_else(fresh_seed);
@@ -82,7 +86,9 @@ fn run() -> Result<ExitCode, Box<dyn Error>> {
         return Ok(play(Network::namespaces_for(MAX_NODES)?, Path::new(&dir)));
     }
     let mut scratch = Scratch::new("sharding")?;
-    let status = if !matches!(scene, Scene::Faults | Scene::Abort) || options.has("loopback") {
+    let status = if !matches!(scene, Scene::Faults | Scene::Abort | Scene::Moves)
+        || options.has("loopback")
+    {
         play(Network::loopback()?, scratch.path())
     } else {
         match network::enter(scratch.path()) {

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use ferric_commands::slot::slot_of;
 use ferric_commands::table::{Spread, Trait, keys_of};
-use ferric_sharding::{Group, ScanCursor, SlotSet};
+use ferric_sharding::{GroupId, ScanCursor, ScanVisit, SlotSet};
 use ferric_values::numbers::parse_strtoul;
 
-use super::{Leg, Scatter};
+use super::{Leg, Outcome, Scatter};
 use crate::node::forward::merge::{Errand, PARTLY_APPLIED};
 use crate::node::forward::round::{Purpose, Round, encode, with_first};
 use crate::node::forward::router::Route;
@@ -32,10 +32,11 @@ pub(super) enum Part {
     Slot(u16),
     /// The keys at these positions among the arguments.
     Keys(Vec<usize>),
-    /// The whole command, for each group that has some of these slots.
-    Slots(SlotSet),
+    /// The whole command, for each group that has some of these slots, and the one that it was
+    /// last meant for.
+    Slots(SlotSet, Option<GroupId>),
     /// A SCAN, with the group that it was sent to.
-    Scan(ScanCursor, Option<Box<Group>>),
+    Scan(ScanCursor, Option<ScanVisit>),
 }
 
 /// The result of sending the unsent pieces.
@@ -46,6 +47,12 @@ pub(super) enum Sent {
     Nothing(Arc<Slot>),
     /// The connection has to be closed.
     Refused,
+}
+
+impl Part {
+    fn all() -> Part {
+        Part::Slots(SlotSet::all(), None)
+    }
 }
 
 impl Piece {
@@ -60,21 +67,21 @@ impl Piece {
             // Any group reports an invalid cursor.
             Place::Scan => with_first(bytes, |args| parse_strtoul(args[1]))
                 .map_or(Part::Slot(0), |cursor| Part::Scan(ScanCursor::unpack(cursor), None)),
-            Place::All | Place::Any | Place::Group(_) => Part::Slots(SlotSet::all()),
+            Place::All | Place::Any | Place::Group(_) => Part::all(),
         };
         Piece { command, part, substitute: None }
     }
 
     pub(super) fn for_all(command: usize) -> Piece {
-        Piece { command, part: Part::Slots(SlotSet::all()), substitute: None }
+        Piece { command, part: Part::all(), substitute: None }
     }
 
     pub(super) fn of_errand(Errand { slot, command }: Errand) -> Piece {
-        let part = slot.map_or_else(|| Part::Slots(SlotSet::all()), Part::Slot);
+        let part = slot.map_or_else(Part::all, Part::Slot);
         Piece { command: 0, part, substitute: Some(command.into()) }
     }
 
-    /// Adds one piece for each group that this one concerns.
+    /// Adds one piece for each group that this one concerns, unless it is for all groups.
     fn divide(self, round: &Round, routes: &Routes, out: &mut Vec<(Position, Piece)>) {
         let (command, substitute, owners) = (self.command, self.substitute, &routes.owners);
         let mut add = |position, part| {
@@ -83,8 +90,9 @@ impl Piece {
         match self.part {
             Part::Slot(slot) => add(owners.of(slot), self.part),
             Part::Scan(cursor, _) => {
-                let position = owners.of(cursor.slot);
-                add(position, Part::Scan(cursor, routes.group(position).cloned().map(Box::new)));
+                let visit = cursor.visit(&routes.map);
+                let position = visit.as_ref().and_then(|visit| routes.position_of(visit.group));
+                add(position, Part::Scan(cursor, visit));
             }
             Part::Keys(keys) => with_first(round.bytes_of(command), |args| {
                 let owned = keys.iter().map(|at| (owners.of(slot_of(args[*at])), *at));
@@ -94,18 +102,7 @@ impl Piece {
                     add(keys[0].0, Part::Keys(keys.iter().map(|(_, at)| *at).collect()));
                 }
             }),
-            Part::Slots(mut rest) => {
-                for (position, slots) in routes.slots.iter().enumerate() {
-                    let own = rest.intersection(slots);
-                    if !own.is_empty() {
-                        rest = rest.without(&own);
-                        add(Some(position), Part::Slots(own));
-                    }
-                }
-                if !rest.is_empty() {
-                    add(None, Part::Slots(rest));
-                }
-            }
+            Part::Slots(..) => {}
         }
     }
 
@@ -116,7 +113,7 @@ impl Piece {
         }
         let (entry, bytes) = (round.commands[self.command].0, round.bytes_of(self.command));
         match &self.part {
-            Part::Slot(_) | Part::Slots(_) => {
+            Part::Slot(_) | Part::Slots(..) => {
                 out.extend_from_slice(self.substitute.as_deref().unwrap_or(bytes));
             }
             Part::Keys(keys) => with_first(bytes, |args| {
@@ -125,12 +122,60 @@ impl Piece {
                 encode(out, &args[..1].iter().chain(rest).copied().collect::<Vec<_>>());
             }),
             // A group that is skipped is asked too, because it must confirm its slots.
-            Part::Scan(cursor, _) => with_first(bytes, |args| {
-                let (local, mut args) = (cursor.local.to_string(), args.to_vec());
+            Part::Scan(_, visit) => with_first(bytes, |args| {
+                let local = visit.as_ref().map_or(0, |visit| visit.local).to_string();
+                let mut args = args.to_vec();
                 args[1] = local.as_bytes();
                 encode(out, &args);
             }),
         }
+    }
+}
+
+/// Divides the pieces that remain of a command for all groups.
+///
+/// A group answers for all of its slots. So if a move has mixed answered slots with others, the
+/// command begins again, unless it changes what the groups share and so needs each only once.
+fn divide_among_groups(
+    unsent: &[Piece],
+    outcome: &mut Outcome,
+    round: &Round,
+    routes: &Routes,
+    out: &mut Vec<(Position, Piece)>,
+) {
+    let Piece { command, substitute, .. } = &unsent[0];
+    let (mut rest, mut meant) = (SlotSet::default(), Vec::new());
+    for piece in unsent {
+        if let Part::Slots(slots, group) = &piece.part {
+            rest = rest.union(slots);
+            meant.extend(*group);
+        }
+    }
+    let entry = round.commands.get(*command).map(|(entry, _)| *entry);
+    let changes = entry.is_none_or(has_effects);
+    let is_shared = changes && entry.is_none_or(|it| matches!(it.spread, Spread::Shared(_)));
+    let groups = || routes.map.groups().iter().map(|group| group.id).zip(&routes.slots).enumerate();
+    let is_mixed =
+        |slots: &SlotSet| ![slots, &SlotSet::default()].contains(&&rest.intersection(slots));
+    if !is_shared && routes.slots.iter().any(is_mixed) {
+        (rest, outcome.parts, outcome.groups) = (SlotSet::all(), Vec::new(), Vec::new());
+    }
+    let is_first = outcome.parts.is_empty();
+    let mut add = |position, part| {
+        out.push((position, Piece { command: *command, part, substitute: substitute.clone() }));
+    };
+    for (position, (id, slots)) in groups() {
+        let own = rest.intersection(slots);
+        rest = rest.without(&own);
+        // A group without slots has nothing to read, but must learn of every change.
+        let is_meant =
+            (is_shared || changes && slots.is_empty()) && (is_first || meant.contains(&id));
+        if (is_meant || !own.is_empty()) && !(is_shared && outcome.groups.contains(&id)) {
+            add(Some(position), Part::Slots(own, Some(id)));
+        }
+    }
+    if !rest.is_empty() {
+        add(None, Part::Slots(rest, None));
     }
 }
 
@@ -193,10 +238,20 @@ impl Scatter {
     fn divide(&mut self, round: &Round, routes: &Routes) -> Vec<(Position, Piece)> {
         self.unsent.sort_by_key(|piece| piece.command);
         let mut pieces = Vec::with_capacity(self.unsent.len());
-        for piece in self.unsent.drain(..) {
-            let (command, before) = (piece.command, pieces.len());
-            piece.divide(round, routes, &mut pieces);
-            self.outcomes[command].missing += pieces.len() - before - 1;
+        let mut unsent = self.unsent.drain(..).peekable();
+        while let Some(piece) = unsent.next() {
+            let (outcome, before) = (&mut self.outcomes[piece.command], pieces.len());
+            if matches!(piece.part, Part::Slots(..)) {
+                let command = piece.command;
+                let others = std::iter::from_fn(|| unsent.next_if(|next| next.command == command));
+                let same: Vec<Piece> = std::iter::once(piece).chain(others).collect();
+                outcome.missing -= same.len();
+                divide_among_groups(&same, outcome, round, routes, &mut pieces);
+            } else {
+                outcome.missing -= 1;
+                piece.divide(round, routes, &mut pieces);
+            }
+            outcome.missing += pieces.len() - before;
         }
         pieces
     }
@@ -241,8 +296,8 @@ impl Scatter {
             if (continues || has_replies[piece.command]) && may_apply {
                 error += PARTLY_APPLIED;
             }
-            if let Part::Scan(_, owner) = &mut piece.part {
-                *owner = None;
+            if let Part::Scan(_, visit) = &mut piece.part {
+                *visit = None;
             }
             self.answer(piece, format!("-{error}\r\n").as_bytes());
         }

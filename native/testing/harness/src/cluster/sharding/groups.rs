@@ -71,7 +71,8 @@ impl Groups {
         (0..count).try_for_each(|_| self.nodes.append())?;
         // The shortest lists that work: a node without data keeps connecting to all that it lists.
         let listings: Vec<String> = self.nodes.each.iter().map(Node::listing).collect();
-        for (index, node) in self.nodes.each.iter_mut().enumerate() {
+        let nodes = self.nodes.each.iter_mut().enumerate();
+        for (index, node) in nodes.filter(|(index, _)| !(NODES..first).contains(index)) {
             let listed = match index < NODES {
                 true => listings[..NODES].join(","),
                 false => format!("{},{}", listings[index % NODES], listings[index]),

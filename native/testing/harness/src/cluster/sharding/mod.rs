@@ -1,9 +1,10 @@
-//! Splits of a cluster of real processes into groups, under the checked load of the fault test and
+//! Splits and moves in a cluster of real processes, under the checked load of the fault test and
 //! the clients of [`workloads`].
 
 mod disk;
 mod faults;
 mod groups;
+mod moves;
 mod outage;
 mod quiet;
 mod run;
@@ -41,16 +42,29 @@ pub enum Scene {
     Disk,
     /// Groups of one node: a split without faults, one with kills, and an outage.
     Short,
+    /// From one group to three and back, with faults during the moves in between.
+    Moves,
+    /// The same with small groups, and without faults.
+    Grow,
 }
 
 /// The test's parameters.
 pub struct Plan {
     /// The directory of the release.
     pub release: PathBuf,
-    /// The longest request that a split without faults may cause, if it is to be checked.
+    /// The longest request that a split or a move without faults may cause, if it is to be checked.
     pub max_pause: Option<Duration>,
     /// The size of the data in [`Scene::Disk`].
     pub megabytes: u64,
+}
+
+impl Plan {
+    fn check_pause(&self, pause: Duration) -> Result<(), Failure> {
+        match self.max_pause.filter(|max| pause > *max) {
+            Some(max) => Err(Failure::Broken(format!("the pause was longer than {max:?}"))),
+            None => Ok(()),
+        }
+    }
 }
 
 /// Runs a scene, with files below `dir`.
@@ -82,6 +96,9 @@ pub fn run(
             }
         }
         Scene::Disk => disk::check(&mut run.groups, plan.megabytes)?,
+        Scene::Moves | Scene::Grow => {
+            moves::grow_and_shrink(&mut run, plan, scene == Scene::Moves)?
+        }
         Scene::Short => {
             split_quietly(&mut run, plan, 1)?;
             let last = split_with_kills(&mut run, 0..NODES)?;
@@ -94,11 +111,7 @@ pub fn run(
 fn split_quietly(run: &mut Run, plan: &Plan, count: usize) -> Result<(), Failure> {
     let new = run.groups.append(count)?;
     run.groups.start(&new)?;
-    let pause = quiet::split(run, &(0..NODES), &new)?;
-    match plan.max_pause.filter(|max| pause > *max) {
-        Some(max) => Err(Failure::Broken(format!("the pause was longer than {max:?}"))),
-        None => Ok(()),
-    }
+    plan.check_pause(quiet::split(run, &(0..NODES), &new)?)
 }
 
 /// Starts nodes with which a split can be held in its phases.

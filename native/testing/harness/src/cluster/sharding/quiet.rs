@@ -1,4 +1,4 @@
-//! A split without faults, which clients notice only as a pause.
+//! A split or a move without faults, which clients notice only as a pause.
 
 use std::time::Duration;
 
@@ -15,10 +15,18 @@ const BLOCKED_CLIENTS: usize = 12;
 
 /// Splits `parent`. Returns the duration of the longest request.
 pub(super) fn split(run: &mut Run, parent: &Members, new: &Members) -> Result<Duration, Failure> {
+    stage(run, "split without faults", |groups| groups.split(parent, new))
+}
+
+/// Runs `work` while clients are blocked. Returns the duration of the longest request.
+pub(super) fn stage(
+    run: &mut Run,
+    name: &str,
+    work: impl FnOnce(&mut Groups) -> Result<(), Failure>,
+) -> Result<Duration, Failure> {
     let blocked = (0..BLOCKED_CLIENTS).map(|number| block(&run.groups, number));
     let blocked = blocked.collect::<Result<Vec<_>, _>>().map_err(Failure::Broken)?;
-    let name = "split without faults";
-    let pause = run.stage(name, Conditions::NoFaults, |stage| stage.groups.split(parent, new))?;
+    let pause = run.stage(name, Conditions::NoFaults, |stage| work(stage.groups))?;
     let mut blocked = blocked.into_iter().enumerate();
     let woken = blocked.try_for_each(|(number, client)| wake(&run.groups, number, client));
     woken.map_err(Failure::Broken)?;
@@ -45,6 +53,6 @@ fn wake(groups: &Groups, number: usize, mut client: Client) -> Result<(), String
         Value::Array(vec![Value::Bulk(key.clone().into()), Value::Bulk("element".into())]);
     match client.reply_within(TIMEOUT).map(|reply| reply.value) {
         Ok(value) if value == expected => Ok(()),
-        other => Err(format!("BLPOP {key}, which blocked during the split, ended with {other:?}")),
+        other => Err(format!("BLPOP {key}, which was blocked meanwhile, ended with {other:?}")),
     }
 }

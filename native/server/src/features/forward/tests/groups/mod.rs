@@ -3,6 +3,7 @@
 mod behaviour;
 mod functions;
 mod listeners;
+mod moves;
 mod order;
 mod search;
 mod seeded;

@@ -1,4 +1,4 @@
-//! While two splits run, a write runs at most once and in its client's order on its key, and reads
+//! While two splits and three moves run, a write runs at most once and in its client's order on its key, and reads
 //! never go back, under any fault of links and of the first group's leader.
 //!
 //! Clients append unique elements to lists in different slots, in pipelines that span the groups.
@@ -10,10 +10,13 @@ use ferric_test_support::seeds;
 
 use super::super::client::Client;
 use super::super::world::{NODES, World};
+use super::moves::Moving;
 use super::{Splitting, UPPER};
 use crate::state::clients::Transport;
 
-const STEPS: usize = 4000;
+const STEPS: usize = 6000;
+/// The source of each move of the slot of `d`, the last one first.
+const SOURCES: [u16; 3] = [8192, 0, 8192];
 const CLIENTS: usize = 5;
 /// `b` stays in the first group, `d` ends in the second, and `a` in the third.
 const KEYS: [&str; 3] = ["a", "b", "d"];
@@ -39,6 +42,8 @@ struct Run {
     callers: Vec<Caller>,
     world: World,
     splitting: Splitting,
+    sources: Vec<u16>,
+    moving: Option<Moving>,
     random: Rng,
     history: Vec<Operation>,
     floors: [usize; KEYS.len()],
@@ -49,8 +54,18 @@ impl Run {
     fn new(seed: u64) -> Run {
         let (world, random) = (World::new(), Rng::with_seed(seed));
         let (splitting, callers, history) = (Splitting::new(&world, 0, UPPER), vec![], vec![]);
-        let mut run =
-            Run { callers, world, splitting, random, history, floors: [0; 3], connections: 0 };
+        let (sources, moving, floors) = (SOURCES.into(), None, [0; 3]);
+        let mut run = Run {
+            callers,
+            world,
+            splitting,
+            sources,
+            moving,
+            random,
+            history,
+            floors,
+            connections: 0,
+        };
         run.callers = (0..CLIENTS).map(|number| run.connect(number)).collect();
         run
     }
@@ -107,6 +122,23 @@ impl Run {
         }
     }
 
+    /// Returns false once all moves have ended.
+    fn step_move(&mut self) -> bool {
+        match (&mut self.moving, self.sources.last()) {
+            (Some(moving), _) => {
+                if !moving.step(&self.world) {
+                    self.moving = None;
+                }
+            }
+            (None, Some(source)) => {
+                self.moving = Moving::begin(&self.world, *source, "11000-11999");
+                self.sources.truncate(self.sources.len() - usize::from(self.moving.is_some()));
+            }
+            (None, None) => return false,
+        }
+        true
+    }
+
     /// Returns false once both splits have ended.
     fn step_split(&mut self) -> bool {
         if self.splitting.steps == Splitting::STEPS && self.splitting.parent == 0 {
@@ -132,6 +164,9 @@ impl Run {
             250..500 => pipe.poll(side, now_ms),
             500..720 => self.step_client(number),
             720..850 if self.callers[number].due.len() < 6 => self.begin(number),
+            850..865 if self.splitting.parent > 0 && self.splitting.steps == Splitting::STEPS => {
+                self.step_move();
+            }
             850..880 => world.commit(),
             880..910 => world.review(),
             910..940 => world.exchange(),
@@ -158,13 +193,15 @@ impl Run {
         }
     }
 
-    /// Ends all faults and both splits, and waits for every reply.
+    /// Ends all faults, splits and moves, and waits for every reply.
     fn finish(&mut self) {
         self.world.pipes.iter_mut().for_each(|pipe| pipe.is_stalled = false);
         if self.world.leader.is_none() {
             self.world.elect(0);
         }
         while self.step_split() {}
+        self.world.pass(300);
+        while self.step_move() {}
         for round in 0..300 {
             if round > 5 && self.callers.iter().all(|caller| caller.due.is_empty()) {
                 return;
@@ -212,14 +249,14 @@ fn simulate(has_faults: bool, count: u64) -> (usize, usize) {
 }
 
 #[test]
-fn a_write_runs_at_most_once_and_in_order_through_splits_and_faults() {
+fn a_write_runs_at_most_once_and_in_order_through_splits_moves_and_faults() {
     let (done, failed) = simulate(true, 8);
     // Otherwise the test would be vacuous.
     assert!(done > failed && failed > 0, "{done} operations have succeeded, {failed} have not");
 }
 
 #[test]
-fn splits_and_planned_transfers_fail_no_command() {
+fn splits_moves_and_planned_transfers_fail_no_command() {
     let (done, failed) = simulate(false, 4);
     assert!(done > 0 && failed == 0, "{done} operations have succeeded, {failed} have not");
 }

@@ -1,0 +1,81 @@
+//! The moment at which a move's slots change their owner: the pause and the handover on the source,
+//! and taking the slots on the target.
+
+use ferric_sharding::{Change, GroupId, MoveChange, MoveId, Record, Seal, SlotSet};
+
+use super::record::{commit_record_with, freeze, refresh_record};
+use crate::base::clock::steady_ms;
+use crate::node::catalog::explain;
+use crate::node::groups::change_routes;
+use crate::node::server::Server;
+use crate::state::feed::handovers::{self, Handover};
+
+/// Holds the commands for these slots. Returns false if a command that began earlier still runs.
+pub(super) fn pause_slots(server: &Server, slots: &SlotSet) -> bool {
+    let _changing = server.groups().changing.lock();
+    freeze(server, |knowledge| knowledge.paused = Some(slots.clone()))
+}
+
+/// The caller holds `changing`.
+pub(super) fn resume_slots(server: &Server) {
+    if change_routes(server, |sources| sources.knowledge.paused.take().is_some()) {
+        server.review_leader(steady_ms());
+    }
+}
+
+/// Commits the handover. The slots stay paused, also after an error.
+pub(super) fn hand_over(server: &Server, id: MoveId, seal: Seal) -> Result<Record, String> {
+    let _changing = server.groups().changing.lock();
+    let (before, first_cursor) = (refresh_record(server)?, seal.feed_cursor.clone());
+    let after = before.apply(Change::Move(MoveChange::HandOver(id, seal)), server.node_name())?;
+    // A new leadership ends a pause.
+    let outgoing = before.outgoing.as_ref().filter(|_| server.groups().routes.load().is_paused);
+    let outgoing = outgoing.ok_or("the leader has changed")?;
+    let record =
+        commit(server, after, id, (before.id, outgoing.target), &outgoing.slots, first_cursor)?;
+    log::info!("group {} now owns the slots {}", outgoing.target, outgoing.slots);
+    Ok(record)
+}
+
+/// Commits that this group owns its incoming slots. The caller holds `changing`.
+pub(super) fn take_slots(
+    server: &Server,
+    before: &Record,
+    after: Record,
+) -> Result<Record, String> {
+    let incoming = before.incoming.as_ref().ok_or("no move is in progress")?;
+    // Only readers of the feed have to wait, so that none passes the position of the event.
+    change_routes(server, |sources| sources.knowledge.paused.replace(SlotSet::default()).is_none());
+    let groups = (incoming.source, before.id);
+    let record = commit(server, after, incoming.id, groups, &incoming.slots, Vec::new());
+    resume_slots(server);
+    server.field_expiry().request_scan();
+    record.inspect(|_| log::info!("this group now serves the slots {}", incoming.slots))
+}
+
+/// Commits the record together with the event for the change feed.
+fn commit(
+    server: &Server,
+    record: Record,
+    id: MoveId,
+    (source, target): (GroupId, GroupId),
+    slots: &SlotSet,
+    first_cursor: Vec<u8>,
+) -> Result<Record, String> {
+    let engine = server.engine();
+    server.wait_for_commit(engine.written())?;
+    let position =
+        engine.feed_position(0, true).map_err(|it| format!("cannot read the log: {it}"))?;
+    let handover = Handover {
+        timeline: engine.timeline(),
+        epoch: record.epoch,
+        position,
+        id: id.number,
+        source,
+        target,
+        slots: slots.clone(),
+        first_cursor,
+    };
+    let list = server.with_access(|access| handovers::list_with(access, &handover));
+    commit_record_with(server, record, Some((handovers::KEY, &list.map_err(explain)?)))
+}

@@ -1,0 +1,530 @@
+//! Reads the keys of the moving slots on the source.
+//!
+//! A scan sends each key as it is at that moment, and the log tells which keys have changed since.
+//! Those are sent again whole, which is right in any order and however often it happens. Only a
+//! large value is *tracked*: the log's deltas and pages from after its snapshot are passed on. A new
+//! session tracks nothing, so it can continue from any checkpoint.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use ferric_commands::slot::{shard_of, slot_of};
+use ferric_engine::feed::{FeedError, Position, Stored};
+use ferric_engine::{Access, Exported, LargeValue, Lsn};
+use ferric_fields::{Reader, Writer};
+use ferric_runtime::random::{HashMap, HashSet};
+use ferric_runtime::{thread, time};
+use ferric_sharding::{Batch, CopyError, Move, SlotSet, Stage};
+
+use super::operation::{Name, Operation, decode_names};
+use super::{check_session, with_patience};
+use crate::execution::once::attempt::PREFIX as ONCE_PREFIX;
+use crate::node::context::Fault;
+use crate::node::server::Server;
+use crate::state::export::summary::key_name;
+use crate::state::feed::consumers;
+use crate::state::search::definitions;
+
+/// A longer value is tracked.
+const MAX_SMALL_BYTES: usize = if cfg!(test) { 256 } else { 16 << 10 };
+/// Further large values are tracked only once they change, in place of any other.
+const MAX_TRACKED: usize = if cfg!(test) { 8 } else { 1 << 16 };
+/// The keys that are scanned, and fetched from disk, together.
+const STEP_KEYS: usize = 256;
+const PART_BYTES: usize = 256 << 10;
+/// One round of reading the log ends after this much of it, or with this many changed keys.
+const MAX_ROUND_BYTES: u64 = 64 << 20;
+const MAX_ROUND_KEYS: usize = 8192;
+/// More pages in a row belong to a new value, which is sent whole.
+const MAX_RUN_BYTES: usize = 16 << 20;
+/// A batch is sent after this long even if it is short, as when few keys have the moving slots.
+const MAX_BATCH_TIME: Duration = Duration::from_millis(100);
+/// What a step of the scan counts for at least, against [`Export::scan_credit`].
+const MIN_STEP_BYTES: usize = 4 << 10;
+/// A changed value that takes longer to send would not fit into a pause, so it causes none.
+const MAX_RESEND_TIME: Duration = Duration::from_secs(1);
+const CONVERSION_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The target has every key before the scan's cursor, as of the position in the log or later.
+struct Checkpoint {
+    timeline: u64,
+    position: Position,
+    /// The key space that is being scanned. The reserved one comes last.
+    space: u16,
+    cursor: u64,
+    keys: u64,
+    bytes: u64,
+}
+
+struct Tracked {
+    /// The target has the deltas below this address.
+    complete_below: Lsn,
+    is_root: bool,
+}
+
+/// The pages that directly precede the log's position.
+#[derive(Default)]
+struct PageRun {
+    family: u64,
+    pages: Vec<(u64, Vec<u8>)>,
+    bytes: usize,
+}
+
+pub(super) struct Export {
+    leadership: u64,
+    slots: SlotSet,
+    /// Holds once all that is queued has been sent.
+    checkpoint: Checkpoint,
+    /// The keys to send whole, and whether the log has named them.
+    queue: VecDeque<(Name, bool)>,
+    large: Option<(Name, Box<LargeValue>)>,
+    /// Since when that value is being sent, if the log has named it.
+    resent_since: Option<Instant>,
+    /// The bytes that changes have taken from the scan, which gets as many before the next round of
+    /// the log. Otherwise heavy writes would keep it from ending.
+    scan_credit: usize,
+    is_sending_changes: bool,
+    tracked: HashMap<Name, Tracked>,
+    run: PageRun,
+    /// Operations, of which the first `sent` bytes have left.
+    out: Writer,
+    sent: usize,
+    /// The address that the last checkpoint needs: of those that have left, and of those in `out`.
+    held_log: Lsn,
+    next_held_log: Lsn,
+    /// How much of the log the last round has left unread.
+    unread_bytes: u64,
+}
+
+impl Checkpoint {
+    fn encode(&self) -> Vec<u8> {
+        let mut out = Writer::default();
+        out.number(self.timeline).number(self.space).number(self.cursor);
+        out.number(self.keys).number(self.bytes);
+        self.position.encode(&mut out.0);
+        out.finish()
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Checkpoint> {
+        let mut input = Reader(bytes);
+        Some(Checkpoint {
+            timeline: input.number()?,
+            space: input.number()?,
+            cursor: input.number()?,
+            keys: input.number()?,
+            bytes: input.number()?,
+            position: Position::decode(input.0)?,
+        })
+    }
+}
+
+fn log_error(error: FeedError) -> CopyError {
+    let reason = format!("cannot follow the source's log: {error}");
+    match error {
+        FeedError::Missing | FeedError::Diverged | FeedError::Corrupt(_) => {
+            CopyError::Outdated(reason)
+        }
+        FeedError::WouldBlock | FeedError::Io(_) => CopyError::Interrupted(reason),
+    }
+}
+
+/// Records of `ONCE` do not name their slot, so all of them are copied, as in a split.
+fn is_moving(slots: &SlotSet, reserved_space: u16, space: u16, key: &[u8]) -> bool {
+    if space == reserved_space {
+        key.starts_with(ONCE_PREFIX)
+    } else {
+        slots.contains(slot_of(key))
+    }
+}
+
+impl Export {
+    pub(super) fn open(
+        server: &Server,
+        outgoing: &Move,
+        stored: &[u8],
+    ) -> Result<Export, CopyError> {
+        let (engine, leadership) = (server.engine(), server.leadership());
+        let timeline = engine.timeline().0;
+        let mut stored = Reader(stored);
+        if let Some(newest) = stored.bytes().and_then(Position::decode) {
+            // The target may have values from a part of the log that this store has lost.
+            engine.read_changes(newest, None, true).map_err(log_error)?;
+        }
+        let stored = stored.0;
+        let checkpoint = if stored.is_empty() {
+            let position = engine.feed_position(0, true).map_err(log_error)?;
+            Checkpoint { timeline, position, space: 0, cursor: 0, keys: 0, bytes: 0 }
+        } else {
+            let own = Checkpoint::decode(stored).filter(|it| it.timeline == timeline);
+            own.ok_or_else(|| CopyError::Outdated("the source has been restored".into()))?
+        };
+        let mut export = Export {
+            leadership,
+            slots: outgoing.slots.clone(),
+            checkpoint,
+            queue: VecDeque::new(),
+            large: None,
+            resent_since: None,
+            scan_credit: 0,
+            is_sending_changes: false,
+            tracked: HashMap::default(),
+            run: PageRun::default(),
+            out: Writer::default(),
+            sent: 0,
+            held_log: 0,
+            next_held_log: 0,
+            unread_bytes: 0,
+        };
+        // Before any key, so that a later session knows from where on the target's keys may change.
+        export.write_checkpoint(server)?;
+        export.held_log = export.next_held_log;
+        export.write_preamble(server)?;
+        Ok(export)
+    }
+
+    pub(super) fn held_log(&self) -> Lsn {
+        self.held_log
+    }
+
+    fn write_preamble(&mut self, server: &Server) -> Result<(), String> {
+        let (indexes, consumers) = with_patience(server, |access| {
+            let key = access.reserved_key(definitions::KEY);
+            let indexes = access.acquire(&key)?.peek(&key)?.map(|it| it.image().into_owned());
+            match consumers::read_as(access, true) {
+                // The consumer commands report it.
+                Err(fault) if fault == consumers::UNREADABLE => Ok((indexes, Vec::new())),
+                consumers => Ok((indexes, consumers?)),
+            }
+        })?;
+        Operation::SearchIndexes(&indexes.unwrap_or_default()).write(&mut self.out);
+        for consumer in &consumers {
+            Operation::Consumer { name: &consumer.name, user: &consumer.user }.write(&mut self.out);
+        }
+        Ok(())
+    }
+
+    fn write_checkpoint(&mut self, server: &Server) -> Result<(), String> {
+        Operation::Checkpoint(&self.checkpoint.encode()).write(&mut self.out);
+        // Whole segments are kept, so the record need not change with every batch.
+        let address = self.checkpoint.position.address();
+        self.next_held_log =
+            with_patience(server, |it| Ok(it.segment_start(address)))?.unwrap_or(address);
+        Ok(())
+    }
+
+    fn unsent_bytes(&self) -> usize {
+        self.out.0.len() - self.sent
+    }
+
+    fn is_scanning(&self, server: &Server) -> bool {
+        self.checkpoint.space <= server.engine().reserved_space()
+    }
+
+    fn is_clean(&self) -> bool {
+        self.queue.is_empty() && self.large.is_none()
+    }
+
+    pub(super) fn next_batch(
+        &mut self,
+        server: &Server,
+        max_bytes: usize,
+        rejected: &[u8],
+    ) -> Result<Batch, CopyError> {
+        check_session(server, self.leadership)?;
+        // The log is read only as far as it is committed.
+        server.wait_for_commit(server.engine().written())?;
+        for name in decode_names(rejected) {
+            self.tracked.remove(&name);
+            self.queue.push_back((name, true));
+        }
+        let has_read_log = self.fill(server, max_bytes)?;
+        // A failover must not take back what the target has, because no record would tell of that.
+        server.wait_for_commit(server.engine().written())?;
+        check_session(server, self.leadership)?;
+
+        // A batch begins with the end of the log, which no value in it is newer than.
+        let (mut data, mut newest) = (Writer::default(), Vec::new());
+        server.engine().feed_position(0, true).map_err(log_error)?.encode(&mut newest);
+        let len = self.unsent_bytes().min(max_bytes + PART_BYTES);
+        data.bytes(newest).0.extend_from_slice(&self.out.0[self.sent..][..len]);
+        self.sent += len;
+        self.checkpoint.bytes += len as u64;
+        if self.unsent_bytes() == 0 {
+            (self.out, self.sent, self.held_log) = (Writer::default(), 0, self.next_held_log);
+        } else if self.sent > self.unsent_bytes() {
+            self.out.0.drain(..std::mem::take(&mut self.sent));
+        }
+        let is_long = self.resent_since.is_none_or(|since| time::since(since) > MAX_RESEND_TIME);
+        let sends_pages = is_long && self.large.as_ref().is_some_and(|(_, it)| it.family != 0);
+        let stage = if self.is_scanning(server) || sends_pages {
+            Stage::Copying
+        } else if has_read_log && self.unread_bytes == 0 && self.is_clean() && self.out.0.is_empty()
+        {
+            Stage::CaughtUp
+        } else {
+            Stage::CatchingUp(self.unread_bytes + self.unsent_bytes() as u64)
+        };
+        let Checkpoint { keys, bytes, .. } = self.checkpoint;
+        let queued = self.queue.iter().filter(|(_, has_changed)| !has_changed).count();
+        let keys = keys.saturating_sub(queued as u64);
+        Ok(Batch { data: data.finish(), stage, held_log: self.held_log, keys, bytes })
+    }
+
+    /// Prepares about `max_bytes` of operations. Returns whether that has included a round of the log.
+    fn fill(&mut self, server: &Server, max_bytes: usize) -> Result<bool, CopyError> {
+        let (began, mut has_read_log) = (time::now(), false);
+        while self.unsent_bytes() < max_bytes && time::since(began) < MAX_BATCH_TIME {
+            let (before, is_scanning) = (self.unsent_bytes(), self.is_scanning(server));
+            if self.large.is_some() {
+                self.send_part(server, max_bytes)?;
+            } else if !self.queue.is_empty() {
+                self.send_keys(server, max_bytes)?;
+            } else if !has_read_log && (self.scan_credit == 0 || !is_scanning) {
+                self.write_checkpoint(server)?;
+                self.read_log(server, max_bytes)?;
+                (has_read_log, self.is_sending_changes) = (true, true);
+            } else if is_scanning {
+                self.write_checkpoint(server)?;
+                self.scan(server)?;
+                self.is_sending_changes = false;
+                self.scan_credit = self.scan_credit.saturating_sub(MIN_STEP_BYTES);
+            } else {
+                break;
+            }
+            let added = self.unsent_bytes() - before;
+            self.scan_credit = match self.is_sending_changes {
+                true => self.scan_credit.saturating_add(added),
+                false => self.scan_credit.saturating_sub(added),
+            };
+        }
+        if self.is_clean() {
+            self.write_checkpoint(server)?;
+        }
+        Ok(has_read_log)
+    }
+
+    fn scan(&mut self, server: &Server) -> Result<(), String> {
+        let (Checkpoint { space, cursor, .. }, slots) = (&self.checkpoint, &self.slots);
+        let (space, reserved_space) = (*space, server.engine().reserved_space());
+        let (next, names) = with_patience(server, |access| {
+            let mut names = Vec::new();
+            let next = access.scan_names(space, *cursor, STEP_KEYS, &mut |key, _| {
+                names.extend(
+                    is_moving(slots, reserved_space, space, key).then(|| (space, key.into())),
+                );
+            })?;
+            Ok((next, names))
+        })?;
+        self.checkpoint.keys += if space == reserved_space { 0 } else { names.len() as u64 };
+        (self.checkpoint.space, self.checkpoint.cursor) = (space + u16::from(next == 0), next);
+        // The log has already named a tracked key.
+        let names = names.into_iter().filter(|name: &Name| !self.tracked.contains_key(name));
+        self.queue.extend(names.map(|name| (name, false)));
+        Ok(())
+    }
+
+    /// Passes on the changes of tracked values, and queues the other keys that have changed.
+    fn read_log(&mut self, server: &Server, max_bytes: usize) -> Result<(), CopyError> {
+        let (engine, reserved_space) = (server.engine(), server.engine().reserved_space());
+        let reader = engine.read_changes(self.checkpoint.position.clone(), None, true);
+        let (mut reader, mut changed) = (reader.map_err(log_error)?, HashSet::default());
+        let mut is_at_end = false;
+        while reader.work() < MAX_ROUND_BYTES
+            && changed.len() < MAX_ROUND_KEYS
+            && self.unsent_bytes() < max_bytes
+        {
+            let Some(record) = reader.read_stored().map_err(log_error)? else {
+                is_at_end = true;
+                break;
+            };
+            let (space, key) = match record {
+                Stored::Page(id, page) => {
+                    self.run.add(id.family, id.number, page);
+                    continue;
+                }
+                Stored::Holder => continue,
+                Stored::Rearranged => {
+                    return Err(CopyError::Outdated("the source was flushed".into()));
+                }
+                Stored::Replaced { space, key }
+                | Stored::Rebased { space, key }
+                | Stored::Deleted { space, key }
+                | Stored::Changed { space, key, .. }
+                    if is_moving(&self.slots, reserved_space, space, key) =>
+                {
+                    (space, key)
+                }
+                _ => {
+                    self.run = PageRun::default();
+                    continue;
+                }
+            };
+            let (name, run): (Name, _) = ((space, key.into()), std::mem::take(&mut self.run));
+            if space == reserved_space && matches!(record, Stored::Deleted { .. }) {
+                Operation::Delete { space, key }.write(&mut self.out);
+            } else if !self.pass_on(&name, &record, &run) {
+                self.forget(&name);
+                self.queue.extend(changed.insert(name.clone()).then_some((name, true)));
+            }
+        }
+        self.checkpoint.position = reader.position().clone();
+        let unread_bytes = reader.end().saturating_sub(self.checkpoint.position.unread());
+        self.unread_bytes = if is_at_end { 0 } else { unread_bytes.max(1) };
+        Ok(())
+    }
+
+    /// Returns whether the target's value stays current without being sent whole.
+    fn pass_on(&mut self, name: &Name, record: &Stored<'_>, run: &PageRun) -> bool {
+        let Some(tracked) = self.tracked.get_mut(name) else { return false };
+        match *record {
+            Stored::Rebased { .. } => tracked.is_root,
+            Stored::Changed { address, .. } if address < tracked.complete_below => true,
+            Stored::Changed { space, key, meta, is_root, ref delta, .. } if run.is_complete() => {
+                let pages = run.pages.iter().map(|(number, page)| (*number, &page[..])).collect();
+                Operation::Change { space, key, meta, delta, family: run.family, pages }
+                    .write(&mut self.out);
+                tracked.is_root = is_root;
+                true
+            }
+            _ => false,
+        }
+    }
+
+    fn forget(&mut self, name: &Name) {
+        if self.tracked.remove(name).is_some() {
+            Operation::Forget { space: name.0, key: &name.1 }.write(&mut self.out);
+        }
+    }
+
+    /// Sends queued keys, up to the first large value.
+    fn send_keys(&mut self, server: &Server, max_bytes: usize) -> Result<(), String> {
+        let mut is_first_attempt = true;
+        let is_converting = with_patience(server, |access| {
+            if std::mem::take(&mut is_first_attempt) {
+                self.fetch_queued(server, access);
+            }
+            for _ in 0..STEP_KEYS {
+                if self.large.is_some() || self.unsent_bytes() >= max_bytes {
+                    break;
+                } else if self.send_next_key(server, access)? {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        });
+        let is_converting = is_converting.map_err(|reason| match self.queue.front() {
+            Some(((space, key), _)) => format!("cannot read {}: {reason}", key_name(*space, key)),
+            None => reason,
+        })?;
+        if is_converting {
+            thread::sleep(CONVERSION_INTERVAL);
+        }
+        Ok(())
+    }
+
+    fn fetch_queued(&self, server: &Server, access: &mut Access<'_>) {
+        for ((space, key), _) in self.queue.iter().take(STEP_KEYS) {
+            if !access.is_fetch_full() {
+                access.look_for_short_value(&access.key(
+                    *space,
+                    shard_of(key, server.shards()),
+                    key,
+                ));
+            }
+        }
+        if access.has_missing() {
+            access.wait_for_missing(0);
+        }
+    }
+
+    /// Returns whether the key has to wait for its pages.
+    fn send_next_key(&mut self, server: &Server, access: &mut Access<'_>) -> Result<bool, Fault> {
+        let Some(((space, name), _)) = self.queue.front() else { return Ok(false) };
+        let (engine, key) =
+            (server.engine(), access.key(*space, shard_of(name, server.shards()), name));
+        let is_reserved = *space == engine.reserved_space();
+        let max_small_bytes = if is_reserved { usize::MAX } else { MAX_SMALL_BYTES };
+        let exported = engine.export_value(&mut access.acquire(&key)?, &key, max_small_bytes)?;
+        if matches!(exported, Exported::Converting) {
+            return Ok(true);
+        }
+        let Some((name, has_changed)) = self.queue.pop_front() else { return Ok(false) };
+        self.forget(&name);
+        let (space, key) = (name.0, &*name.1);
+        match exported {
+            Exported::Small(meta, image) => {
+                Operation::Put { space, key, meta, image: &image }.write(&mut self.out);
+            }
+            // A record of `ONCE` that has expired here may be another request's in the target.
+            Exported::Absent if !is_reserved => {
+                Operation::Delete { space, key }.write(&mut self.out)
+            }
+            Exported::Absent | Exported::Converting => {}
+            Exported::Large(value) => self.begin_large(name, value, has_changed),
+        }
+        Ok(false)
+    }
+
+    fn begin_large(&mut self, name: Name, value: Box<LargeValue>, has_changed: bool) {
+        if has_changed
+            && self.tracked.len() >= MAX_TRACKED
+            && let Some(other) =
+                self.tracked.iter().min_by_key(|(_, it)| (it.is_root, it.complete_below))
+        {
+            self.forget(&other.0.clone());
+        }
+        if self.tracked.len() < MAX_TRACKED {
+            let LargeValue { complete_below, is_root, .. } = *value;
+            self.tracked.insert(name.clone(), Tracked { complete_below, is_root });
+        }
+        if value.family != 0 {
+            Operation::BeginPages { key: &name.1, family: value.family }.write(&mut self.out);
+        }
+        (self.large, self.resent_since) = (Some((name, value)), has_changed.then(time::now));
+    }
+
+    /// Sends pages of the large value, or else a part of its image.
+    fn send_part(&mut self, server: &Server, max_bytes: usize) -> Result<(), String> {
+        let Some((name, value)) = &mut self.large else { return Ok(()) };
+        let (out, end) = (&mut self.out, self.sent + max_bytes);
+        let has_all_pages = server.engine().enter(0).export_pages(value, &mut |page| {
+            Operation::Page(page).write(out);
+            out.0.len() < end
+        });
+        let unreadable = |error| format!("cannot read {}: {error}", key_name(name.0, &name.1));
+        if !has_all_pages.map_err(unreadable)? {
+            return Ok(());
+        }
+        let mut part = Vec::new();
+        let has_more = value.image.write(&mut part, PART_BYTES);
+        Operation::Part(&part).write(out);
+        if !has_more {
+            let (space, key) = (name.0, &*name.1);
+            Operation::PutLarge { space, key, meta: value.meta }.write(out);
+            if !self.tracked.contains_key(name) {
+                Operation::Forget { space, key }.write(out);
+            }
+            self.large = None;
+        }
+        Ok(())
+    }
+}
+
+impl PageRun {
+    fn add(&mut self, family: u64, number: u64, page: &[u8]) {
+        if family != self.family {
+            *self = PageRun { family, ..PageRun::default() };
+        }
+        // The first page is kept whatever its length, since an element is never divided.
+        if self.is_complete() && self.bytes > MAX_RUN_BYTES {
+            self.pages = Vec::new();
+        } else if self.is_complete() {
+            self.pages.push((number, page.to_vec()));
+        }
+        self.bytes += page.len().max(1);
+    }
+
+    fn is_complete(&self) -> bool {
+        self.bytes == 0 || !self.pages.is_empty()
+    }
+}

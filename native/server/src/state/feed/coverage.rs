@@ -1,0 +1,83 @@
+//! The slots that a group's feed covers over time, derived backward from those that it has now.
+
+use std::cmp::Reverse;
+
+use ferric_commands::Fault;
+use ferric_commands::slot::slot_of;
+use ferric_engine::Access;
+use ferric_engine::feed::FeedError;
+use ferric_sharding::{Record, SlotSet};
+
+use super::cursor::fault_of;
+use super::handovers::{self, Handover};
+use super::splits::{self, Split};
+
+/// A change of the group's slots.
+pub(crate) enum Turn {
+    Split(Split),
+    Move(Handover),
+}
+
+pub(crate) struct Coverage {
+    own: SlotSet,
+    /// The newest first, each with the slots that the group had before it.
+    turns: Vec<(Turn, SlotSet)>,
+}
+
+impl Turn {
+    /// The first frame after it.
+    fn frame(&self) -> u64 {
+        match self {
+            Turn::Split(Split { position, .. }) | Turn::Move(Handover { position, .. }) => {
+                position.next_frame()
+            }
+        }
+    }
+}
+
+impl Coverage {
+    /// That from `frame` on. `None` if the feed has always covered all slots.
+    pub(crate) fn read(
+        access: &mut Access<'_>,
+        record: &Record,
+        frame: u64,
+    ) -> Result<Option<Coverage>, Fault> {
+        if record.epoch == 0 {
+            return Ok(None);
+        }
+        let timeline = access.timeline();
+        let moves = handovers::read(access, frame)?.ok_or_else(|| fault_of(FeedError::Missing))?;
+        let moves =
+            moves.into_iter().filter(|it| it.timeline == timeline && it.epoch <= record.epoch);
+        let splits = splits::read(access)?.into_iter().filter(|it| it.parent == timeline);
+        let mut all: Vec<Turn> = moves.map(Turn::Move).chain(splits.map(Turn::Split)).collect();
+        all.retain(|turn| turn.frame() >= frame);
+        all.sort_by_key(|turn| Reverse(turn.frame()));
+        let (mut slots, mut turns) = (record.slots.clone(), Vec::new());
+        for turn in all {
+            slots = match &turn {
+                Turn::Split(split) if !split.has_left(&slots) => continue,
+                Turn::Split(split) => slots.union(&split.slots),
+                Turn::Move(moved) if moved.source == record.id => slots.union(&moved.slots),
+                Turn::Move(moved) => slots.without(&moved.slots),
+            };
+            turns.push((turn, slots.clone()));
+        }
+        Ok(Some(Coverage { own: record.slots.clone(), turns }))
+    }
+
+    /// The slots that belonged to this group when the frame was written.
+    pub(crate) fn slots_at(&self, frame: u64) -> &SlotSet {
+        let later = self.turns.partition_point(|(turn, _)| frame < turn.frame());
+        self.turns[..later].last().map_or(&self.own, |(_, before)| before)
+    }
+
+    pub(crate) fn has(&self, key: &[u8], frame: u64) -> bool {
+        self.slots_at(frame).contains(slot_of(key))
+    }
+
+    /// The change that lies just before this frame.
+    pub(crate) fn turn_before(&self, frame: u64) -> Option<&Turn> {
+        self.turns.iter().map(|(turn, _)| turn).rfind(|turn| turn.frame() == frame)
+    }
+}

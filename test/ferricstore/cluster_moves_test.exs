@@ -1,0 +1,131 @@
+defmodule FerricStore.ClusterMovesTest do
+  # The operator's commands that add groups, move slots and remove groups, with one node in each
+  # group. scripts/check sharding has larger groups, load and faults.
+  use ExUnit.Case, async: false
+  import FerricStore.Test.ClusterNodes
+  import FerricStore.Test.Stores, only: [free_port: 0, temporary_directory: 0, wait_until: 1]
+
+  @keys for n <- 1..300, do: "key:#{n}"
+
+  setup do
+    directory = temporary_directory()
+    [first, second] = for name <- ~w(a b), do: "#{name}@127.0.0.1:#{free_port()}"
+    old = start_node(directory, "a@127.0.0.1", [first])
+    call(old, FerricStore.Store, :await, [FerricStore])
+    wait_until(fn -> call(old, FerricStore.Cluster, :standing, []) == :leader end)
+    new = start_node(directory, "b@127.0.0.1", [first, second])
+    :ok = call(old, FerricStore, :mset, [for(key <- @keys, do: {key, value(key)})])
+    %{old: old, new: new, first: first, second: second, directory: directory}
+  end
+
+  defp value(key), do: String.pad_trailing(key, 20_000)
+  defp command(node, arguments), do: call(node, FerricStore, :command, [arguments])
+  defp groups(node), do: call(node, FerricStore.Cluster, :groups, [])
+  defp slots(node), do: Map.new(groups(node), &{&1.id, &1.slots})
+
+  defp assert_has_all_keys(node) do
+    assert call(node, FerricStore, :mget, [@keys]) == Enum.map(@keys, &value/1)
+    assert command(node, ["DBSIZE"]) == length(@keys)
+  end
+
+  defp add_group(%{old: old, new: new, second: second}) do
+    assert {:ok, output} = cluster(old, ["add-group", second, "--yes"])
+    assert output =~ "group 1 has been added"
+    call(new, FerricStore.Store, :await, [FerricStore])
+  end
+
+  # Returns once some keys have arrived. The rest would take hours.
+  defp begin_slow_move(%{old: old, new: new}) do
+    move = %{id: 7, slots: "1-16383", target: 1, bytes: 0, rate: 1, handed_over: false}
+    assert {:ok, _} = call(old, FerricStore.Cluster.Groups, :answer, [{:change, {:move, move}}])
+    wait_until(fn -> List.last(groups(new)).keys > 0 end)
+  end
+
+  test "a cluster grows, rebalances, and shrinks to one group with transactions", nodes do
+    %{old: old, new: new, second: second} = nodes
+    assert :ok = command(old, ~w(ACL SETUSER shop on >word))
+    assert {{:error, "try the application" <> _}, _plan} = cluster(old, ["add-group", second])
+    add_group(nodes)
+    assert {:ok, _again} = cluster(old, ["add-group", second, "--yes"])
+    assert Enum.sort(command(new, ~w(ACL USERS))) == ["default", "shop"]
+    assert {{:error, _reason}, ""} = cluster(old, ~w(strict off))
+
+    assert {:ok, plan} = cluster(new, ~w(rebalance --dry-run))
+    assert plan =~ "from group 0 to group 1"
+    assert slots(new) == %{0 => "0-16383", 1 => ""}
+    assert {:ok, _output} = cluster(new, ~w(rebalance --yes))
+    assert [%{keys: kept}, %{keys: moved}] = groups(old)
+    assert kept + moved == 300 and abs(kept - moved) <= 15
+    assert {:ok, output} = cluster(old, ~w(rebalance --yes))
+    assert output =~ "no move would make the groups more even"
+    assert :ok = call(old, FerricStore, :mset, [for(key <- @keys, do: {key, value(key)})])
+    Enum.each([old, new], &assert_has_all_keys/1)
+
+    assert {:ok, rows} = call(new, FerricStore.Cluster, :slot_stats, [])
+    assert Enum.sum(for row <- rows, row.group == 1, do: row.keys) == moved
+
+    assert {:ok, output} = cluster(new, ~w(remove-group 1 --yes))
+    assert output =~ "group 1 is removed; stop b@127.0.0.1"
+    assert slots(old) == %{0 => "0-16383"}
+    Enum.each([old, new], &assert_has_all_keys/1)
+    :peer.stop(new)
+    assert {:ok, _output} = cluster(old, ~w(strict off))
+    assert :ok = command(old, ~w(RENAME key:1 key:0))
+  end
+
+  test "a wrong command changes nothing, and names its cause", %{old: old} = nodes do
+    add_group(nodes)
+
+    for {arguments, cause} <- [
+          {~w(move --slots 0-9 --to 1 --yes), "slot 0 stays"},
+          {~w(move --slots 5 --to 9 --yes), "there is no group 9"},
+          {~w(move --slots 5-16384 --to 1 --yes), "16384"},
+          {~w(move --slots 5 --to 1 --rate -1 --yes), "the rate must be"},
+          {~w(move --slots 5 --yes), "give --slots and --to"},
+          {~w(move --abort), "no move is in progress"},
+          {~w(rebalance --by keys), "bytes or load"},
+          {~w(remove-group 0 --yes), "group 0 holds the users"},
+          {~w(remove-group 1 --force --yes), "group 1 is running"}
+        ] do
+      assert {{:error, reason}, _output} = cluster(old, arguments)
+      assert reason =~ cause
+    end
+
+    assert slots(old) == %{0 => "0-16383", 1 => ""}
+  end
+
+  test "an aborted move leaves nothing on its target", %{old: old, new: new} = nodes do
+    add_group(nodes)
+    begin_slow_move(nodes)
+    assert_has_all_keys(new)
+    assert {:ok, _output} = cluster(new, ~w(move --abort))
+    assert {:ok, _output} = cluster(old, ["move"])
+    assert [%{keys: 300, slots: "0-16383"}, %{keys: 0, state: "ready"}] = groups(old)
+  end
+
+  test "a move continues after both groups have restarted", nodes do
+    %{first: first, second: second, directory: directory} = nodes
+    add_group(nodes)
+    begin_slow_move(nodes)
+    Enum.each([nodes.old, nodes.new], &:peer.stop/1)
+    old = start_node(directory, "a@127.0.0.1", [first])
+    new = start_node(directory, "b@127.0.0.1", [first, second])
+    for node <- [old, new], do: call(node, FerricStore.Store, :await, [FerricStore])
+    wait_until(fn -> Enum.all?(groups(new), & &1.ready) end)
+    assert {:ok, output} = cluster(new, ~w(move --rate 0))
+    assert output =~ "group 1 serves the slots 1-16383"
+    assert_has_all_keys(old)
+  end
+
+  test "a group whose nodes are gone can be removed only if it has no slots", nodes do
+    %{old: old, new: new} = nodes
+    add_group(nodes)
+    begin_slow_move(nodes)
+    :peer.stop(new)
+    assert {{:error, reason}, _output} = cluster(old, ~w(remove-group 1 --force --yes))
+    assert reason =~ "run `cluster move --abort` first"
+    assert {:ok, _output} = cluster(old, ~w(move --abort))
+    assert {:ok, _output} = cluster(old, ~w(remove-group 1 --force --yes))
+    assert_has_all_keys(old)
+  end
+end
