@@ -57,6 +57,7 @@ function firstOrThrow(replies) {
 
 export const figures = () => ask("figures");
 export const nodes = () => ask("nodes");
+export const slots = () => ask("slots", {}, SLOW_TIMEOUT_MS);
 
 /** The replies to several read-only commands; an Error stands for one that failed. */
 export const pipeline = async (commands, db = 0) => (commands.length === 0 ? [] : post("commands", commands, db));

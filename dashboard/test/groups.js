@@ -27,6 +27,15 @@ test("each group shows its slots, keys, bytes, leader and members", async () => 
   await rows.nth(1).waitFor();
   assert.match(await cells(0), /^0 \(this node's\)\|0-8191\|1\|[\d.]+\s\w*B\|(\w+_1@[\d.]+)\|\1\|ready$/);
   assert.match(await cells(1), /^8192\|8192-16383\|3\|[\d.]+\s\w*B\|(\w+_2@[\d.]+)\|\1\|ready$/);
+});
+
+test("the slots show their owners, and on request their keys", async () => {
+  const card = page.getByRole("region", { name: "Slots", exact: true });
+  const titles = (name) => card.getByRole("img", { name, exact: true }).locator("title").allTextContents();
+  assert.deepEqual(await titles("Owners"), ["Group 0: 0-8191", "Group 8192: 8192-16383"]);
+  await card.getByRole("button", { name: "Measure the slots" }).click();
+  await card.locator("tbody tr").first().waitFor();
+  assert.deepEqual(await titles("Keys"), ["Slots 15488-15551: 3", "Slots 3264-3327: 1"]);
   await page.screenshot({ path: `${SCREENSHOTS}/dashboard-groups.png` });
 });
 

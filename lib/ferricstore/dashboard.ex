@@ -29,7 +29,7 @@ defmodule FerricStore.Dashboard do
     files = for {path, name, type} <- @files, do: {path, __MODULE__, {name, type}}
 
     requests =
-      for route <- [:figures, :nodes, :commands, :console, :edit],
+      for route <- [:figures, :nodes, :slots, :commands, :console, :edit],
           do: {"/dashboard/#{route}", API, {route, store}}
 
     requests ++ files

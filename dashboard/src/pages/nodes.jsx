@@ -2,6 +2,7 @@ import * as api from "../api.js";
 import { count, seconds, size } from "../format.js";
 import { useLoaded } from "../hooks.js";
 import { Card, Facts, Problem, Table } from "../parts/basics.jsx";
+import { Slots } from "../parts/slots.jsx";
 
 /** Each refresh asks every node for its status. */
 const PAUSE_MS = 2000;
@@ -10,10 +11,12 @@ const PAUSE_MS = 2000;
 export function Nodes({ figures: { cluster, node, version, uptime_ms, durability, io, shards } }) {
   const { data, error } = useLoaded(api.nodes, PAUSE_MS);
   const single = [{ name: node, role: "single server", version }];
+  const isSharded = data?.groups?.some(({ slot_count, split }) => slot_count < 16384 || split);
   return (
     <>
       <Problem error={error} />
-      {data?.groups?.some((group) => group.epoch > 0 || group.split) && <Groups groups={data.groups} />}
+      {isSharded && <Groups groups={data.groups} />}
+      {isSharded && <Slots groups={data.groups} />}
       <Card title="Nodes" note={!cluster && "This is a single server. Set FERRICSTORE_CLUSTER_NODES to run a cluster."}>
         <Table
           columns={["Node", "Role", "Version", "#Lag", "Disk", "#Sync", "State"]}

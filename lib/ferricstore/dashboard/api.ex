@@ -6,13 +6,14 @@ defmodule FerricStore.Dashboard.API do
   |---|---|
   | `GET /dashboard/figures` | the metrics and this node's view of its cluster, as JSON |
   | `GET /dashboard/nodes` | every node's own status, as JSON |
+  | `GET /dashboard/slots` | the keys, bytes and load of each slot, as JSON |
   | `POST /dashboard/commands` | like `/pipeline`, for a fixed list of read-only commands |
   | `POST /dashboard/console` | like `/pipeline`, for any command |
   | `POST /dashboard/edit` | a conditional change: `[[key, expected], read, write, …]` runs the writes as a transaction if the command `read` replies `expected` |
 
-  The `POST` routes are for administrators (users who may run `ACL USERS`) and obey their ACL. They
-  take `?db=N`, and all arguments and strings are in base64. The last two require the header
-  `X-FerricStore-Dashboard`, which a page of another origin cannot send.
+  All but the first two are for administrators (users who may run `ACL USERS`). The `POST` routes
+  obey their ACL and take `?db=N`, and all arguments and strings are in base64. `slots` and the last
+  two require the header `X-FerricStore-Dashboard`, which a page of another origin cannot send.
   """
 
   alias FerricStore.{Cluster, Store}
@@ -32,7 +33,7 @@ defmodule FerricStore.Dashboard.API do
 
   @doc false
   @spec init(map(), state) :: {:ok, map(), state}
-        when state: {:figures | :nodes | :commands | :console | :edit, Store.name()}
+        when state: {:figures | :nodes | :slots | :commands | :console | :edit, Store.name()}
   def init(request, {question, store} = state) do
     answer =
       with {:ok, place} <- Client.place(store, request, &Browser.admit_own_page/1),
@@ -61,6 +62,15 @@ defmodule FerricStore.Dashboard.API do
   defp answer(route, _place, %{headers: headers})
        when route != :commands and not is_map_key(headers, "x-ferricstore-dashboard"),
        do: {:error, "DENIED this request needs the header X-FerricStore-Dashboard"}
+
+  defp answer(:slots, place, _request) do
+    with users when is_list(users) <- Session.reply(place, ["ACL", "USERS"]) do
+      case Cluster.slot_stats() do
+        {:ok, rows} -> {200, %{}, rows |> plain() |> JSON.encode()}
+        {:error, reason} -> {:error, "ERR #{reason}"}
+      end
+    end
+  end
 
   defp answer(route, place, request) do
     with users when is_list(users) <- Session.reply(place, ["ACL", "USERS"]),
