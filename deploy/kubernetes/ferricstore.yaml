@@ -30,7 +30,7 @@ metadata:
 spec:
   # Not maxUnavailable, which would follow a StatefulSet that was scaled by mistake.
   minAvailable: 2
-  # A group that awaits its split, or has no majority, would otherwise block every drain.
+  # A group that awaits `add-group`, or has no majority, would otherwise block every drain.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:

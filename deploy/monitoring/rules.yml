@@ -276,14 +276,33 @@ groups:
             `ferricstore cluster status` shows what it waits for. After the handover, the moved
             slots are served only once a majority of the new nodes runs and is reachable.
 
+      - alert: FerricStoreMoveSlow
+        expr: ferricstore_move_phase == 1
+        for: 6h
+        labels: { severity: warning }
+        annotations:
+          summary: A move of slots has been copying data for hours.
+          description: >-
+            `ferricstore cluster move` shows its progress, or what it waits for. It keeps the
+            source's log meanwhile. To give it up, add `--abort`.
+
+      - alert: FerricStoreMoveStuck
+        expr: ferricstore_move_phase == 2
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: The target of a move has not taken its slots, so they may be unavailable.
+          description: >-
+            `ferricstore cluster status` names the target. It needs a leader that this node can reach.
+
       - alert: FerricStoreTrimStalled
         expr: ferricstore_trim_active == 1 and changes(ferricstore_trim_deleted_keys[15m]) == 0
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: The keys that a split has moved are no longer being deleted from this group.
+          summary: The keys of slots that have moved are no longer being deleted from this group.
           description: >-
-            They take disk space and count toward maxmemory, and the group cannot be split again.
+            They take disk space and count toward maxmemory, and further moves and splits wait.
             The leader's log gives the reason.
 
       - alert: FerricStoreIndexFillsMemory

@@ -93,12 +93,15 @@ tests:
         exp_samples:
           - { labels: '{alertname="FerricStoreGroupUnreachable", instance="cut"}', value: 1 }
 
-  - name: a split or a trim that does not advance is reported
+  - name: a split, a move or a trim that does not advance is reported
     interval: 1m
     input_series:
       - { series: 'ferricstore_split_phase{instance="slow"}', values: 1x420 }
       - { series: 'ferricstore_split_phase{instance="usual"}', values: 0x300 1x118 2 }
       - { series: 'ferricstore_split_phase{instance="stuck"}', values: 0x400 2 3x18 }
+      - { series: 'ferricstore_move_phase{instance="slow"}', values: 1x420 }
+      - { series: 'ferricstore_move_phase{instance="usual"}', values: 0x300 1x118 2 }
+      - { series: 'ferricstore_move_phase{instance="stuck"}', values: 0x400 2x19 }
       - { series: 'ferricstore_trim_active{instance="busy"}', values: 1x420 }
       - { series: 'ferricstore_trim_deleted_keys{instance="busy"}', values: 0+100x420 }
       - { series: 'ferricstore_trim_active{instance="stalled"}', values: 1x420 }
@@ -111,6 +114,8 @@ tests:
         exp_samples:
           - { labels: '{alertname="FerricStoreSplitSlow", instance="slow"}', value: 1 }
           - { labels: '{alertname="FerricStoreSplitStuck", instance="stuck"}', value: 1 }
+          - { labels: '{alertname="FerricStoreMoveSlow", instance="slow"}', value: 1 }
+          - { labels: '{alertname="FerricStoreMoveStuck", instance="stuck"}', value: 1 }
           - { labels: '{alertname="FerricStoreTrimStalled", instance="stalled"}', value: 1 }
 
   - name: an archive that falls behind or has a new gap is reported

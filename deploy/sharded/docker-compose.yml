@@ -1,10 +1,11 @@
 # Two groups of three nodes behind HAProxy. In this directory:
 #   FERRICSTORE_PASSWORD=… FERRICSTORE_COOKIE=… docker compose up -d
 #   docker compose exec node1 ferricstore cluster bootstrap
-#   docker compose exec node1 ferricstore cluster split --yes store@node4 store@node5 store@node6
-# Only the first start needs the last two, and nodes 4 to 6 are not ready before the split. The nodes
-# share one machine and disk, so this adds no capacity. For separate machines, see
-# docs/operations/sharding.md.
+#   docker compose exec node1 ferricstore cluster add-group --yes store@node4 store@node5 store@node6
+#   docker compose exec node1 ferricstore cluster rebalance --yes
+# Only the first start needs the last three, and nodes 4 to 6 are not ready before they are a group.
+# The nodes share one machine and disk, so this adds no capacity. docs/operations/sharding.md covers
+# separate machines, and how to remove a group.
 x-settings: &settings
   FERRICSTORE_COOKIE: ${FERRICSTORE_COOKIE:?choose a secret that only the nodes know}
   FERRICSTORE_PASSWORD: ${FERRICSTORE_PASSWORD:?choose a password}

@@ -127,16 +127,20 @@ check_sharded() {
   quietly podman exec "$(container_of node1)" ferricstore cluster bootstrap
   await_cluster node1 node2 node3
   expect '^OK$' redis MSET a 1 b 2
-  quietly podman exec "$(container_of node1)" ferricstore cluster split --yes store@node{4,5,6}
+  quietly podman exec "$(container_of node1)" ferricstore cluster add-group --yes store@node{4,5,6}
+  quietly podman exec "$(container_of node1)" ferricstore cluster rebalance --yes
   await_cluster node{1..6}
-  expect '^8192 .* ready$' podman exec "$(container_of node2)" ferricstore cluster status
+  expect '^1 .*[0-9]-[0-9].* ready$' podman exec "$(container_of node2)" ferricstore cluster status
   expect '^OK' redis FERRICSTORE.BACKUP /backups/first
   quietly podman_compose deploy/sharded down --timeout 100
   quietly podman_compose deploy/sharded up -d
   await_cluster node{1..6}
   expect '^"1","2"$' redis --csv MGET a b
-  quietly podman exec "$(container_of node1)" ferricstore check /backups/first/group-8192
-  echo "ok: deploy/sharded splits, and keeps both groups and their backup over down and up"
+  quietly podman exec "$(container_of node1)" ferricstore check /backups/first/group-1
+  quietly podman exec "$(container_of node1)" ferricstore cluster remove-group 1 --yes
+  quietly podman_compose deploy/sharded stop node{4,5,6}
+  expect '^"1","2"$' podman exec "$(container_of node1)" ferricstore cli --csv MGET a b
+  echo "ok: deploy/sharded grows, keeps both groups and their backup over down and up, and shrinks"
 }
 
 check_fresh() {

@@ -166,9 +166,9 @@ def upgrade(stage: Stage) -> None:
         await_ready(6)
 
 
-def split() -> None:
+def give_slots() -> None:
     await_listening(SECOND)
-    follow("Split into it")
+    follow("Give it slots")
     for pod in await_ready(group=SECOND):
         wait_for("the groups are listed", lambda pod=pod: len(groups_of(pod)) == 2)
 
@@ -180,7 +180,7 @@ def groups_of(pod: Pod) -> list[object]:
 
 def add_group() -> None:
     follow("Add a group")
-    split()
+    give_slots()
 
 
 def check_second_group(writer: Writer) -> None:
@@ -236,7 +236,7 @@ def groups(_stage: Stage) -> None:
 
 
 def unsplit_group(stage: Stage) -> None:
-    """A group that awaits its split blocks no drain, and can be removed."""
+    """Pods that are no group yet block no drain. Then they get slots, and are removed again."""
     create_secret()
     # Without the policy, the rights to one namespace suffice, and only Helm keeps the group.
     run("kubectl create role owner --verb='*' --resource='*.*'")
@@ -256,8 +256,11 @@ def unsplit_group(stage: Stage) -> None:
         await_ready(group=NAME)
         writer.check()
         assert SECOND not in run(f"kubectl exec {NAME}-0 -- {NAME} cluster status")
-        follow("Remove a group that has no slots")
+        give_slots()
+        writer.check()
+        follow("Remove a group")
         wait_for("the group is gone", lambda: not pods(SECOND))
+        writer.check()
 
 
 def template(stage: Stage) -> None:
@@ -269,7 +272,7 @@ def template(stage: Stage) -> None:
     follow("Install with several groups")
     await_ready(group=NAME)
     with checked_writes() as writer:
-        split()
+        give_slots()
         before = identities()
         follow("Without a Helm release")
         apply = f"helm template {NAME} {CHART} --set {IMAGE} | kubectl apply --filename=- --prune"

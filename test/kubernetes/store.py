@@ -34,7 +34,7 @@ def follow(heading: str, replacements: dict[str, str] | None = None, only: slice
     words |= replacements or {}
     pattern = re.compile(rf"\b({'|'.join(map(re.escape, words))})\b")
     for example in MANUAL.section(heading)[only]:
-        # A split asks for confirmation.
+        # Changes of the groups ask for confirmation.
         run(pattern.sub(lambda found: words[found[0]], example.text), "y\n")
         example.has_run = True
 

@@ -1,7 +1,7 @@
 # 1, 3 or 5. It cannot be changed later, because the chart does not add or remove members.
 replicas: 3
 # The number of groups, each with `replicas` pods. The pods of a further group are not ready until
-# `cluster split` gives them slots; see docs/operations/kubernetes.md. It cannot be lowered.
+# `cluster add-group`. To lower it, first remove the group; see docs/operations/kubernetes.md.
 groups: 1
 # With several groups, an admission policy refuses to delete the later ones, for example by
 # `kubectl apply --prune`. Creating it needs Kubernetes 1.30 and cluster-wide rights.

@@ -78,7 +78,7 @@ app.kubernetes.io/instance: {{ include "ferricstore.groupName" . | quote }}
 {{- $next := printf "%s-g%d" $name (add1 $groups) }}
 {{- $found := lookup "apps/v1" "StatefulSet" .Release.Namespace $next }}
 {{- if eq $name (dig "spec" "template" "metadata" "labels" "ferricstore/store" "" $found) }}
-{{- fail (printf "groups cannot be lowered, and the StatefulSet %s exists: count it in groups, or remove it as docs/operations/kubernetes.md says if it has no slots" $next) }}
+{{- fail (printf "groups cannot be lowered, and the StatefulSet %s exists: count it in groups, or remove it as docs/operations/kubernetes.md says" $next) }}
 {{- end }}
 {{- if gt $groups 1 }}
 {{- if eq (int .Values.replicas) 1 }}

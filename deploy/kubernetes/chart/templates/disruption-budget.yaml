@@ -15,7 +15,7 @@ metadata:
 spec:
   # Not maxUnavailable, which would follow a StatefulSet that was scaled by mistake.
   minAvailable: {{ sub (int $.Values.replicas) 1 }}
-  # A group that awaits its split, or has no majority, would otherwise block every drain.
+  # A group that awaits `add-group`, or has no majority, would otherwise block every drain.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: {{- include "ferricstore.groupLabels" (list $ $index) | nindent 6 }}
