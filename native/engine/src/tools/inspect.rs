@@ -153,7 +153,9 @@ impl Inspector {
     /// Reports a last segment that ends before the checkpoint does. A store of an earlier release
     /// has no extent that would show this.
     fn verify_length(&mut self, layout: &Layout, last: &SegmentFile) {
-        let is_short = last.start(layout.shift) + last.file_len < self.log_end;
+        // The checkpoint can end in a segment that has no frame, and so no file yet.
+        let end = last.start(layout.shift) + last.file_len;
+        let is_short = end < self.log_end && self.log_end != end + BLOCK;
         if is_short && last.remote().is_none() && self.report.is_intact() {
             let what = "the file ends before the end of the checkpoint";
             self.report.damage(&last.path, (last.file_len, 0), what, Impact::Records);

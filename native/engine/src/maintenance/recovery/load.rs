@@ -7,6 +7,7 @@ use super::state::{Parts, State, in_parallel};
 use crate::base::deferred_free::DeferredFree;
 use crate::base::io::OpenMode;
 use crate::format::address::{MAX_LOG, POSITION_BITS, disk_record, position};
+use crate::format::record::frame::BLOCK;
 use crate::format::record::manifest::Manifest;
 use crate::keyspace::index::{IndexLoader, Slot};
 use crate::log::Files;
@@ -46,7 +47,9 @@ pub(crate) fn load(
     let footer = read_footer(&file)?;
     verify_applies(&footer, inventory, manifest, id)?;
     let of = &footer.of;
-    let unusable = |reason| Unusable { reason, log_end: of.end };
+    // The log can have moved on to a segment that has no frame, and so perhaps no file.
+    let log_end = if of.end % (1 << files.shift) == BLOCK { 0 } else { of.end };
+    let unusable = |reason| Unusable { reason, log_end };
     if footer.sections.len() != usize::from(options.shards) {
         return Err(unusable(format!("it was taken with {} shards", footer.sections.len())));
     }
