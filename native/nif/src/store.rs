@@ -341,7 +341,7 @@ fn disk(wanted: Atom) -> Result<Arc<dyn Io>, Refusal> {
 }
 
 /// 0 selects one shard per processor.
-fn shards(wanted: u16) -> u16 {
+pub(crate) fn shards(wanted: u16) -> u16 {
     let processors = || std::thread::available_parallelism().map_or(1, usize::from);
     if wanted > 0 { wanted } else { u16::try_from(processors()).unwrap_or(u16::MAX) }
 }

@@ -173,7 +173,8 @@ fn group_found(
         return Err("it already belongs to a cluster".into());
     }
     let mut options = Options::new(&node.data_dir, Arc::clone(&node.io));
-    options.segment_size = node.segment_size;
+    // With another number of shards, the node would log that it cannot use the checkpoint.
+    (options.segment_size, options.shards) = (node.segment_size, crate::store::shards(0));
     write_first_store(options, &contents)?;
     node.node
         .run(Command::Found(names))

@@ -73,12 +73,18 @@ fn correct_record_with(server: &Server, accepts_loss: bool) -> Result<Record, St
     if let Some(loss) = server.groups().group_loss().filter(|_| is_refused) {
         return Err(loss);
     }
+    let lost = record.slots.without(&corrected.slots);
+    let deleted = (!lost.is_empty()).then(|| {
+        format!(
+            ". It deletes its keys of the slots {lost}, with any writes to them that it has \
+             acknowledged since it went back"
+        )
+    });
     log::error!(
         "this group's log lacks a split or a move that the others know of, so it has gone back in \
-         time and lost its writes since then. Its slots are now {}. It deletes its keys of the \
-         slots {}, with any writes to them that it has acknowledged since it went back",
+         time and lost its writes since then. Its slots are now {}{}",
         corrected.slots,
-        record.slots.without(&corrected.slots)
+        deleted.unwrap_or_default()
     );
     commit_record(server, corrected)
 }

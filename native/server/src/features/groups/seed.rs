@@ -94,16 +94,12 @@ pub fn write_first_store(mut options: Options, contents: &[u8]) -> Result<(), St
     // Until the manifest has moved, the node is still empty.
     files.sort_by_key(|path| path.ends_with(MANIFEST));
     for path in files {
-        let moved = match path.file_name().filter(|name| is_needed(&name.to_string_lossy())) {
+        let moved = match path.file_name().filter(|name| *name != "LOCK" && *name != TIMELINE_FILE)
+        {
             Some(name) => io.rename(&path, &dir.join(name)).and_then(|()| io.sync_dir(&dir)),
             None => io.remove(&path),
         };
         moved.map_err(|error| failed(&error))?;
     }
     io.remove_dir(&draft).map_err(|error| failed(&error))
-}
-
-/// A checkpoint fits only the number of shards that the node will choose.
-fn is_needed(name: &str) -> bool {
-    name != "LOCK" && name != TIMELINE_FILE && !name.starts_with("checkpoint-")
 }
