@@ -7,6 +7,15 @@ defmodule FerricStore.Cluster.Groups do
   alias FerricStore.{Cluster, Native, Store}
   alias FerricStore.Cluster.{Membership, NewGroup, Peers, Report, SplitPlan, Splitter}
 
+  @typedoc "What a request needs of a group. It may be one that no map has yet."
+  @type contact :: %{
+          :id => non_neg_integer() | String.t(),
+          :tag => non_neg_integer(),
+          :leader => String.t() | nil,
+          :members => [{String.t(), String.t()}],
+          optional(atom()) => term()
+        }
+
   @typedoc "A group, as this node's map has it."
   @type group :: %{
           id: non_neg_integer(),
@@ -56,11 +65,11 @@ defmodule FerricStore.Cluster.Groups do
   end
 
   @doc "Whether this node belongs to a group."
-  @spec own?(group()) :: boolean()
+  @spec own?(contact()) :: boolean()
   def own?(group), do: group.tag == Cluster.status().tag
 
   @doc "Returns the answer of a group's leader to `answer/1`."
-  @spec call(group(), term()) :: term() | {:not_yet, String.t()}
+  @spec call(contact(), term()) :: term() | {:not_yet, String.t()}
   def call(group, request) do
     if own?(group),
       do: Peers.call_leader({:groups, request}),

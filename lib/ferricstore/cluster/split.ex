@@ -194,7 +194,8 @@ defmodule FerricStore.Cluster.Split do
   end
 
   @doc "One line for the groups' descriptions, and a mark that changes while any of them works."
-  @spec progress([{Groups.group(), term()}]) :: {:progress, String.t(), term()}
+  @spec progress([{%{:id => non_neg_integer(), optional(atom()) => term()}, term()}]) ::
+          {:progress, String.t(), term()}
   def progress(answers) do
     line =
       Enum.map_join(answers, "; ", fn
