@@ -154,8 +154,8 @@ impl Inspector {
     /// has no extent that would show this.
     fn verify_length(&mut self, layout: &Layout, last: &SegmentFile) {
         // The checkpoint can end in a segment that has no frame, and so no file yet.
-        let end = last.start(layout.shift) + last.file_len;
-        let is_short = end < self.log_end && self.log_end != end + BLOCK;
+        let has_frames = self.log_end % (1 << layout.shift) != BLOCK;
+        let is_short = has_frames && last.start(layout.shift) + last.file_len < self.log_end;
         if is_short && last.remote().is_none() && self.report.is_intact() {
             let what = "the file ends before the end of the checkpoint";
             self.report.damage(&last.path, (last.file_len, 0), what, Impact::Records);
