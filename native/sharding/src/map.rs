@@ -12,7 +12,7 @@ const FORMAT: u64 = 1;
 const FORMAT_WITH_MOVES: u64 = 2;
 const NO_OWNER: u16 = u16::MAX;
 
-/// The most groups of a cluster. A scan's cursor has seven bits for them.
+/// The maximum number of groups. A scan's cursor has seven bits for them.
 pub const MAX_GROUPS: usize = 128;
 
 /// The name of a group, which is never used again. A split names its group after the lowest slot

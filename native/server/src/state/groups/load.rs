@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_sharding::SLOTS;
 
-/// The counters take 128 KiB, which most stores never need.
+/// The counters take 128 KiB, so they are allocated on first use.
 #[derive(Default)]
 pub(crate) struct SlotLoad(OnceLock<Box<[AtomicU64]>>);
 
