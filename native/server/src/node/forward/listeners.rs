@@ -26,7 +26,10 @@ pub(crate) fn receive_in_order(server: &Server, link: u64, arrival: Arrival<'_>)
         };
         let hold = server.hold_until(lsn).filter(|_| !server.engine().is_durable(lsn));
         awaited = awaited.max(hold.map_or(0, |_| lsn));
-        server.pubsub().publish_here((post, is_foreign), hold, limit, || now_ms);
+        // The subscriptions to a shard channel end only some time after its slot has left.
+        let has_left = || post.shard && server.groups().is_foreign_slot(slot_of(post.channel));
+        let is_heard_elsewhere = is_foreign && (post.is_event || has_left());
+        server.pubsub().publish_here((post, is_heard_elsewhere), hold, limit, || now_ms);
     });
     if awaited != 0 {
         server.release_messages_at(awaited);

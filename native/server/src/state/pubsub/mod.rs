@@ -190,18 +190,17 @@ impl PubSub {
         elsewhere + self.publish_here((post, false), hold, limit, now_ms)
     }
 
-    /// Like `publish_after`, for this node's subscribers only. If the message `is_foreign`, it comes
-    /// from another group.
+    /// Like `publish_after`, for this node's subscribers only. A message that `is_heard_elsewhere`
+    /// leaves out Redis Cluster clients, which subscribe to it on another group.
     pub(crate) fn publish_here(
         &self,
-        (post, is_foreign): (Post<'_>, bool),
+        (post, is_heard_elsewhere): (Post<'_>, bool),
         hold: Option<Hold<'_>>,
         limit: OutputLimit,
         now_ms: impl Fn() -> u64 + Copy,
     ) -> usize {
-        // Redis Cluster clients subscribe to the keyspace events of each group on that group.
         let is_receiver = |client: &&Arc<Client>| {
-            !(is_foreign && post.is_event && client.is_cluster_mode.load(Ordering::Relaxed))
+            !(is_heard_elsewhere && client.is_cluster_mode.load(Ordering::Relaxed))
         };
         self.each(post, |clients, pattern, buffer| {
             encode(post, pattern, buffer);

@@ -125,6 +125,17 @@ fn a_moved_shard_channel_is_unsubscribed_on_the_redis_cluster_port_only() {
 }
 
 #[test]
+fn a_shard_channel_that_has_left_is_silent_before_it_is_unsubscribed() {
+    let mut world = World::new();
+    let mut subscriber = Client::in_cluster_mode(&world, 0);
+    subscriber.run(&mut world, "SSUBSCRIBE a");
+    split(&mut world);
+    Client::socket(&world, 2).run(&mut world, "SPUBLISH a 1");
+    world.pass(100);
+    assert_eq!(subscriber.receive(&mut world, 2), "[sunsubscribe a 0]; (waiting)");
+}
+
+#[test]
 fn a_new_leader_announces_the_expiry_of_a_field_that_no_client_uses() {
     let mut world = World::new();
     let [mut client, mut subscriber] = [0, 2].map(|node| Client::socket(&world, node));
