@@ -17,7 +17,7 @@ use super::{
     KEY, Stored, UNREADABLE, catalog_items, disconnect_revoked, has_catalog, items, read_catalog,
     write_catalog,
 };
-use crate::base::clock::wall_clock_us;
+use crate::base::clock::{wall_clock_us, with_steady_clock};
 use crate::node::context::{Fault, Rerun};
 use crate::node::opening::Current;
 use crate::node::server::Server;
@@ -59,13 +59,14 @@ impl Server {
     }
 
     /// Runs an operation, retrying after cold reads and contention. Blocks the calling thread.
+    /// It expires no key while the clock has yet to settle.
     pub(crate) fn with_access<T>(
         &self,
         mut operation: impl FnMut(&mut Access<'_>) -> Result<T, Fault>,
     ) -> Result<T, Fault> {
         let mut access = self.engine().enter(wall_clock_us() / 1000);
         for attempt in 0..MAX_ATTEMPTS {
-            match operation(&mut access) {
+            match with_steady_clock(&mut access, |access, _| operation(access)) {
                 Err(Fault::Rerun(Rerun::Cold)) => access.wait_for_missing(attempt),
                 Err(Fault::Rerun(Rerun::Contended)) => {}
                 outcome => return outcome,
@@ -273,6 +274,7 @@ fn poll(server: &Current) {
 pub(crate) fn explain(fault: Fault) -> String {
     match fault {
         Fault::Error(text) => text.trim_start_matches("ERR ").to_owned(),
+        Fault::Ended(text) => text.split_once(' ').map_or(text, |(_code, reason)| reason).into(),
         Fault::Full => "the disk is full".into(),
         Fault::Rerun(_) => "the store is busy".into(),
         _ => "the store has failed or is closed".into(),

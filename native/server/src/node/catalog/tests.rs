@@ -470,3 +470,9 @@ fn users_and_settings_cannot_change_while_they_are_collected_for_finalizing() {
     freeze_catalog_items(&node.fixture.server, 0);
     node.ok(&changes);
 }
+
+#[test]
+fn an_outage_of_the_cloud_tier_is_not_explained_as_a_failed_store() {
+    let fault = ferric_engine::ReadError::Unavailable.into();
+    assert_eq!(super::explain(fault), "the value is in the cloud tier, which is unavailable");
+}

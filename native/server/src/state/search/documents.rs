@@ -14,6 +14,8 @@ use ferric_values::json::{Document, Json};
 use ferric_values::{Collection, StoredValue};
 use smallvec::SmallVec;
 
+use crate::base::clock::with_steady_clock;
+
 /// How long one attempt to lock a shard takes at most; see [`retry_while_locked`].
 const SHARD_TIMEOUT: Duration = Duration::from_millis(1);
 const MAX_LOCK_ATTEMPTS: u32 = 100;
@@ -349,24 +351,6 @@ impl Reader<'_> {
         let contents = Contents::Json(StoredValue::<Document>::of(entry)?.view.to_json()?);
         Ok(Some(Value { contents, expiry_ms: expiry_of(&entry), field_expiry_ms: None }))
     }
-}
-
-/// Calls `read` with the time by which keys count as expired.
-///
-/// A lookup deletes an expired key. After a jump of the clock, that would be every key of the index
-/// that has a TTL, although the engine itself waits for the clock to settle.
-pub(super) fn with_steady_clock<'e, R>(
-    access: &mut Access<'e>,
-    read: impl FnOnce(&mut Access<'e>, u64) -> R,
-) -> R {
-    let now_ms = access.expiry_clock_ms();
-    if now_ms == 0 || access.is_clock_steady() {
-        return read(access, now_ms);
-    }
-    access.set_replaying(true);
-    let result = read(access, now_ms);
-    access.set_replaying(false);
-    result
 }
 
 fn read_paged(

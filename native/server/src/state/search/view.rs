@@ -18,10 +18,9 @@ use ferric_runtime::time;
 use ferric_search::Index;
 
 use super::backlog::Building;
-use super::documents::{
-    self, Fields, MAX_KEYS_TOGETHER, Taken, Value, retry_while_locked, with_steady_clock,
-};
+use super::documents::{self, Fields, MAX_KEYS_TOGETHER, Taken, Value, retry_while_locked};
 use super::index::{BATCH_KEYS, Contents, LiveIndex};
+use crate::base::clock::with_steady_clock;
 
 /// Keys beyond its initial backlog that a query reads before it makes a cut.
 const MAX_CHASED_KEYS: usize = 4 * BATCH_KEYS;

@@ -128,6 +128,10 @@ impl Import {
             return Err("the move has ended".to_owned().into());
         } else if server.engine().enter(0).flush_count() != self.progress.flush_count {
             return Err(CopyError::Outdated("it was flushed".into()));
+        } else if is_above_maxmemory(server) {
+            return Err("it has reached maxmemory; raise that, or abort the move"
+                .to_owned()
+                .into());
         }
         Ok(())
     }
@@ -285,6 +289,12 @@ impl Import {
 }
 
 const OUT_OF_ORDER: Fault = Fault::error("ERR the pages of a value have arrived out of order");
+
+/// After a handover, such a group would refuse the writes that the source still takes.
+fn is_above_maxmemory(server: &Server) -> bool {
+    let eviction = server.config().eviction();
+    !eviction.has_policy() && eviction.needs_eviction(&server.engine().enter(0))
+}
 
 fn leading_pages<'a>(operations: &[Operation<'a>]) -> Vec<NumberedPage<'a>> {
     let mut bytes = 0;

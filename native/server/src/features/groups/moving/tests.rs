@@ -4,13 +4,15 @@ use std::sync::Arc;
 
 use fastrand::Rng;
 use ferric_engine::io::sim::SimIo;
+use ferric_engine::{Clock, ManualClock, SystemClock};
 use ferric_resp::Value;
-use ferric_test_support::{Deadline, seeds};
+use ferric_test_support::{Deadline, seeds, wait_until};
 
 use super::*;
 use crate::base::options::ServerOptions;
 use crate::features::groups::map::take_over_group;
 use crate::features::groups::record::{group_record, lead_group};
+use crate::features::groups::survey::{Precision, measure_slots};
 use crate::features::groups::trim::trim_group;
 use crate::node::catalog::Items;
 use crate::node::gate::Gate;
@@ -52,10 +54,15 @@ struct Pair {
 }
 
 fn open(disk: SimIo, id: usize) -> Store {
+    open_with_clock(disk, id, Arc::new(SystemClock))
+}
+
+fn open_with_clock(disk: SimIo, id: usize, clock: Arc<dyn Clock>) -> Store {
     let parameters = vec![("page-size".to_owned(), PAGE_BYTES.to_string())];
     let options = ServerOptions { parameters, ..ServerOptions::default() };
     let store = Store(Fixture::over_with(disk, options, |engine| {
         (engine.shards, engine.segment_size, engine.merge_rate) = (2 + id as u16, 256 << 10, 0);
+        engine.clock = clock.clone();
     }));
     store.server.set_gate(Arc::new(Tag(id as u64 + 1)));
     lead_group(&store.server).expect("readable");
@@ -64,7 +71,11 @@ fn open(disk: SimIo, id: usize) -> Store {
 
 impl Pair {
     fn new() -> Pair {
-        let stores = [0, 1].map(|id| open(SimIo::new(), id));
+        Pair::with_clock(&(Arc::new(SystemClock) as _))
+    }
+
+    fn with_clock(clock: &Arc<dyn Clock>) -> Pair {
+        let stores = [0, 1].map(|id| open_with_clock(SimIo::new(), id, Arc::clone(clock)));
         change_group(&stores[0].server, Change::Move(MoveChange::AddGroup(1, 7))).expect("added");
         stored::write(stores[1].server.engine(), &Record::of_added_group(7, 1, 7))
             .expect("written");
@@ -427,6 +438,36 @@ fn keys_that_are_arriving_are_not_evicted() {
     pair.stores[1].write("CONFIG SET maxmemory 0");
     pair.finish(0, |_| {});
     assert_eq!(pair.stores[1].say("DBSIZE"), "500");
+}
+
+#[test]
+fn a_move_waits_for_a_target_that_has_reached_maxmemory_and_evicts_nothing() {
+    let mut pair = with_keys();
+    copy_some(&mut pair);
+    pair.stores[1].write("CONFIG SET maxmemory 1");
+    while !pair.moves[0].progress().0.contains("it has reached maxmemory") {
+        assert!(!pair.record(0).outgoing.expect("a move").is_handed_over());
+        pair.step(0);
+    }
+    pair.stores[1].write("CONFIG SET maxmemory 0");
+    pair.finish(0, |_| {});
+    assert_eq!(pair.stores[1].say("DBSIZE"), "500");
+}
+
+#[test]
+fn a_clock_that_jumps_ahead_makes_neither_the_plan_nor_the_copy_expire_keys() {
+    const HOUR_MS: u64 = 3_600_000;
+    // Commands go by the real time, so the stores take that for the time after the jump.
+    let clock = Arc::new(ManualClock::new(SystemClock.now_ms() - HOUR_MS));
+    let mut pair = Pair::with_clock(&(clock.clone() as _));
+    pair.stores[0].write("SET {a} v PX 1");
+    let expiry_ms = SystemClock.now_ms() + 1;
+    wait_until!(SystemClock.now_ms() > expiry_ms);
+    clock.step(HOUR_MS as i64);
+    measure_slots(&pair.stores[0].server, 1, Precision::EachSlot).expect("readable");
+    pair.begin(0);
+    pair.finish(0, |_| {});
+    assert_eq!(pair.stores[1].server.engine().enter(0).len(0), 1);
 }
 
 /// The events up to the end of the feed, without the commits.
