@@ -40,8 +40,8 @@ defmodule FerricStore.Cluster do
   (one address or several), `:clients` (where this node's clients connect), `:secret`, `:data_dir`, `:election_ms`,
   `:announced` (its addresses for Cluster and Sentinel clients),
   `:bootstrap` (whether empty nodes form a cluster), `:reminder_dir` (where it notes its group),
-  `:durability` (its store's), `:read_index` (whether replies wait for a majority), and `:on_error`, a function that is called
-  with a message if the node cannot start.
+  `:durability` and `:shards` (its store's), `:read_index` (whether replies wait for a majority), and `:on_error`, a function
+  that is called with a message if the node cannot start.
   """
   @spec start_link(keyword()) :: GenServer.on_start()
   def start_link(options), do: GenServer.start_link(__MODULE__, options, name: __MODULE__)
@@ -232,7 +232,7 @@ defmodule FerricStore.Cluster do
     Process.flag(:trap_exit, true)
     stop_node()
     {on_error, options} = options |> Map.new() |> Map.pop(:on_error)
-    defaults = %{segment_size: 16 * 1024 * 1024, read_index: false, announced: ""}
+    defaults = %{segment_size: 16 * 1024 * 1024, shards: 0, read_index: false, announced: ""}
     defaults = Map.merge(defaults, %{bootstrap: true, reminder_dir: nil, durability: :quorum})
     options = defaults |> Map.merge(options) |> Map.update!(:listen, &List.wrap/1)
     {bucket, options} = Map.pop(options, :bucket, fn -> %{cloud_tier: nil, s3: []} end)

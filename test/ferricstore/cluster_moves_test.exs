@@ -13,7 +13,7 @@ defmodule FerricStore.ClusterMovesTest do
     old = start_node(directory, "a@127.0.0.1", [first])
     call(old, FerricStore.Store, :await, [FerricStore])
     wait_until(fn -> call(old, FerricStore.Cluster, :standing, []) == :leader end)
-    new = start_node(directory, "b@127.0.0.1", [first, second])
+    new = start_node(directory, "b@127.0.0.1", [first, second], shards: 13)
     :ok = call(old, FerricStore, :mset, [for(key <- @keys, do: {key, value(key)})])
     %{old: old, new: new, first: first, second: second, directory: directory}
   end
@@ -46,6 +46,8 @@ defmodule FerricStore.ClusterMovesTest do
     assert :ok = command(old, ~w(ACL SETUSER shop on >word))
     assert {{:error, "try the application" <> _}, _plan} = cluster(old, ["add-group", second])
     add_group(nodes)
+    # With another number of shards in its first store, it would have had to rebuild the index.
+    assert command(new, ~w(INFO ferricstore)) =~ "recovery:checkpoint"
     assert {:ok, _again} = cluster(old, ["add-group", second, "--yes"])
     assert Enum.sort(command(new, ~w(ACL USERS))) == ["default", "shop"]
     assert {{:error, _reason}, ""} = cluster(old, ~w(strict off))

@@ -27,12 +27,13 @@ defmodule FerricStore.Test.ClusterNodes do
   @spec start_node(Path.t(), String.t(), [String.t()], keyword()) :: pid()
   def start_node(directory, name, all, more \\ []) do
     node = start_vm()
+    {store, more} = Keyword.split(more, [:shards])
 
     cluster =
       Keyword.merge([name: name, nodes: all, secret: @secret, election_ms: @election_ms], more)
 
     options = [data_dir: Path.join(directory, name), max_memory: "64mb", background: true]
-    call(node, __MODULE__, :open, [[cluster: cluster] ++ options])
+    call(node, __MODULE__, :open, [[cluster: cluster] ++ store ++ options])
     node
   end
 

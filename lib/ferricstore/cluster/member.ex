@@ -77,7 +77,8 @@ defmodule FerricStore.Cluster.Member do
     with {:ok, _state} <- Store.Options.parse(store),
          :ok <- check_unused() do
       node = [data_dir: to_string(store[:data_dir])] ++ node
-      node = node ++ Keyword.take(store, [:durability]) ++ Store.CloudTier.cluster_options(store)
+      node = node ++ Keyword.take(store, [:durability, :shards])
+      node = node ++ Store.CloudTier.cluster_options(store)
       store = Keyword.put(store, :clustered, true)
       # Supervisors report their arguments, which include secrets.
       arguments = {Resident.conceal(node), Resident.conceal(store), self()}

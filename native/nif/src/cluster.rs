@@ -67,9 +67,10 @@ pub(crate) struct ClusterNode {
     latest: Mutex<Current>,
     driver: Mutex<Driver>,
     moves: ferric_server::groups::Moves,
-    /// Held while the first store of a new group is written, which gets segments of this size.
+    /// Held while the first store of a new group is written, which gets the next two settings.
     founding: Mutex<()>,
     segment_size: u64,
+    shards: u16,
 }
 
 #[rustler::resource_impl]
@@ -91,6 +92,7 @@ struct NodeOptions {
     election_ms: u64,
     read_index: bool,
     segment_size: u64,
+    shards: u16,
     /// The store's cloud tier, which a node without data needs for its first snapshot.
     cloud_tier: Option<CloudTierTerm>,
     s3: Vec<(String, String)>,
@@ -349,6 +351,7 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
                 moves: Default::default(),
                 founding: Mutex::default(),
                 segment_size: options.segment_size,
+                shards: crate::store::shards(options.shards),
                 node,
                 server,
                 links,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ferric_cluster::Command;
+use ferric_cluster::{Command, Refusal};
 use ferric_engine::Options;
 use ferric_server::groups::{
     Measurement, MoveStep, Precision, group_record, measure_slots, reserve_group, write_first_store,
@@ -174,10 +174,11 @@ fn group_found(
     }
     let mut options = Options::new(&node.data_dir, Arc::clone(&node.io));
     // With another number of shards, the node would log that it cannot use the checkpoint.
-    (options.segment_size, options.shards) = (node.segment_size, crate::store::shards(0));
+    (options.segment_size, options.shards) = (node.segment_size, node.shards);
     write_first_store(options, &contents)?;
-    node.node
-        .run(Command::Found(names))
-        .map(|()| atoms::ok())
-        .map_err(|refusal| refusal.to_string())
+    match node.node.run(Command::Found(names)) {
+        // A node with a slow disk answers late but goes on, and the caller waits for its group.
+        Ok(()) | Err(Refusal::NotYet(_)) => Ok(atoms::ok()),
+        Err(Refusal::Invalid(reason)) => Err(reason),
+    }
 }
