@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use ferric_engine::io::sim::{Fault, SimIo};
 use ferric_engine::io::{Io, OpenMode};
-use ferric_engine::{Access, Durability, Engine, ManualClock, OpenError, Options, ReadError};
+use ferric_engine::{
+    Access, Durability, Engine, ManualClock, OpenError, Options, ReadError, tools,
+};
 use ferric_runtime::sim::Simulation;
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::thread;
@@ -703,6 +705,8 @@ fn a_checkpoint_that_ends_in_a_segment_without_a_file_does_not_prevent_a_rebuild
 
     let image = io.snapshot();
     assert_eq!(disk::segments(&image).len(), 1);
+    let mut tool = tools::Settings::new(Arc::new(image.clone()));
+    assert!(tools::check(&settings(&image).dir, &mut tool).expect("checked").is_intact());
     let reopened = Engine::open(Options { shards: 5, ..settings(&image) }).expect("it opens");
     assert_eq!(get(&reopened, b"key"), Some(b"small".to_vec()));
 }
