@@ -158,6 +158,7 @@ def upgrade(stage: Stage) -> None:
         follow("Upgrade")
         assert before not in {pod.info()["ferricstore_version"] for pod in await_ready()}
         writer.check()
+        follow("Finalize an upgrade")
         add_group()
         expect_refusal(f"helm rollback {NAME} 1", "would cut off")
         check_second_group(writer)
