@@ -163,9 +163,8 @@ def share_of_throughput(cluster):
     return (sum(during) / len(during)) / (sum(usual) / len(usual))
 
 
-def small_keys(options):
-    keys = keys_in(range(FIRST, SLOTS), options.mebibytes * MEBIBYTE // VALUE_BYTES)
-    ours, theirs = Ferric(options, "small", 3), Valkey(options)
+def small_keys(options, keys):
+    ours, theirs = Ferric(options, "small", 2), Valkey(options)
     ours.add_group(1)
     for cluster in (ours, theirs):
         fill(cluster.client, keys)
@@ -182,11 +181,17 @@ def small_keys(options):
     print(f"| Throughput of other slots during a move | {spread(shares)} | 0.7 |")
     wait = longest_wait_ms(ours, lambda: ("INCR", MOVING_KEY), lambda: ours.move(128))
     print(f"| Longest wait of a write to a moving key | {wait:.0f} ms | 250 ms |")
+    for node in ours.nodes:
+        node.kill()
 
-    if ours.owner == 1:
-        ours.move()
-    split = ("split", listing(ours.nodes[2]))
-    report("A split", [measure(ours, lambda: ours.hand_over(*split), options.mebibytes)])
+
+def split_and_rebalance(options, keys):
+    """A split copies files, so it gets a store that has no garbage from earlier moves."""
+    ours = Ferric(options, "split", 3)
+    fill(ours.client, keys)
+    split = ("split", listing(ours.nodes[1]))
+    report("A split, once", [measure(ours, lambda: ours.hand_over(*split), options.mebibytes)])
+    ours.add_group(2)
     operate(ours.nodes[0], "rebalance", "--yes", "--rate", "0")
     command = [options.server, "cluster", "status", "--json"]
     status = json.loads(subprocess.check_output(command, env=ours.nodes[0].env))
@@ -224,7 +229,9 @@ def main():
     options = parser.parse_args()
     print(f"{options.mebibytes} MiB in values of {VALUE_BYTES} bytes, {options.runs} paired runs.\n")
     print("| Measurement | Result | Target |\n|---|--:|--:|")
-    small_keys(options)
+    keys = keys_in(range(FIRST, SLOTS), options.mebibytes * MEBIBYTE // VALUE_BYTES)
+    small_keys(options, keys)
+    split_and_rebalance(options, keys)
     large_value(options)
 
 
