@@ -35,7 +35,7 @@ export function Slots({ groups }) {
     );
   }
   return (
-    <Card title="Slots" note="The slots run from 0 on the left to 16,383. Measuring reads the names of all keys.">
+    <Card title="Slots" note="The slots run from 0 on the left to 16,383. Measuring reads all keys.">
       <Strip label="Owners" height={16}>
         {groups.map(({ id, slots }) => (
           <Ranges key={id} slots={slots} color={colors.get(id)} title={`Group ${id}`} />
