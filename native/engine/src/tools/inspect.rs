@@ -84,7 +84,10 @@ pub(super) fn inspect(
         meter.begin("reading", total);
         let checkpoint = verify_all(&**io, layout, &mut inspector.report);
         let recorded_end = layout.check_extent(&**io, &mut inspector.report);
-        inspector.log_end = checkpoint.map_or(0, |newest| newest.end).max(recorded_end);
+        // The log can have moved on to a segment that has no frame, and so perhaps no file.
+        let ends = checkpoint.map(|newest| newest.end).into_iter().chain([recorded_end]);
+        inspector.log_end =
+            ends.filter(|end| end % (1 << layout.shift) != BLOCK).max().unwrap_or(0);
         inspector.segments(layout, meter);
         inspector.chains(layout, now_ms);
         if let remote @ 1.. = inspector.report.totals.remote_segments {
@@ -153,9 +156,7 @@ impl Inspector {
     /// Reports a last segment that ends before the checkpoint does. A store of an earlier release
     /// has no extent that would show this.
     fn verify_length(&mut self, layout: &Layout, last: &SegmentFile) {
-        // The checkpoint can end in a segment that has no frame, and so no file yet.
-        let has_frames = self.log_end % (1 << layout.shift) != BLOCK;
-        let is_short = has_frames && last.start(layout.shift) + last.file_len < self.log_end;
+        let is_short = last.start(layout.shift) + last.file_len < self.log_end;
         if is_short && last.remote().is_none() && self.report.is_intact() {
             let what = "the file ends before the end of the checkpoint";
             self.report.damage(&last.path, (last.file_len, 0), what, Impact::Records);

@@ -706,7 +706,8 @@ fn a_checkpoint_that_ends_in_a_segment_without_a_file_does_not_prevent_a_rebuild
     let image = io.snapshot();
     assert_eq!(disk::segments(&image).len(), 1);
     let mut tool = tools::Settings::new(Arc::new(image.clone()));
-    assert!(tools::check(&settings(&image).dir, &mut tool).expect("checked").is_intact());
+    let report = tools::check(&settings(&image).dir, &mut tool).expect("checked");
+    assert!(report.is_intact(), "{:?}", report.corruptions);
     let reopened = Engine::open(Options { shards: 5, ..settings(&image) }).expect("it opens");
     assert_eq!(get(&reopened, b"key"), Some(b"small".to_vec()));
 }
