@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::{thread, time};
 
-/// The bound of every wait.
-pub const TIMEOUT: Duration = Duration::from_secs(120);
+/// The bound of every wait. It is longer in a build for an emulator, which is ten times slower.
+pub const TIMEOUT: Duration =
+    Duration::from_secs(if option_env!("FERRIC_TEST_EMULATED").is_some() { 1200 } else { 120 });
 
 /// A wait spins for this long before it sleeps, because most end within a thread switch.
 const SPIN_TIME: Duration = Duration::from_millis(1);
