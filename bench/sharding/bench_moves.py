@@ -65,9 +65,9 @@ class Ferric:
             raise SystemExit(f"{command} has failed")
         return self.moving[1] - began
 
-    def move(self, rate=0):
+    def move(self):
         self.owner = 1 - self.owner
-        return self.hand_over("move", "--to", self.owner, "--rate", rate)
+        return self.hand_over("move", "--to", self.owner)
 
 
 class Valkey:
@@ -145,7 +145,7 @@ def longest_wait_ms(cluster, command, action):
 
 
 def share_of_throughput(cluster):
-    """What writers to other slots of the first group keep during a move at the default rate."""
+    """What writers to other slots of the first group keep during a move, and its seconds."""
     keys, port = keys_in(range(FIRST), 4096), cluster.nodes[0].port
     writers = [Writer(plan(keys[it::16], 16, [port])) for it in range(16)]
 
@@ -155,12 +155,12 @@ def share_of_throughput(cluster):
 
     usual, during = [sample()[1] for _ in range(10)], []
     with ThreadPoolExecutor() as pool:
-        running = pool.submit(cluster.move, 128)
+        running = pool.submit(cluster.move)
         while not running.done():
             during.append(sample())
-        running.result()
+        seconds = running.result()
     during = [rate for began, rate in during if cluster.moving[0] <= began < cluster.moving[1]]
-    return (sum(during) / len(during)) / (sum(usual) / len(usual))
+    return (sum(during) / len(during)) / (sum(usual) / len(usual)), seconds
 
 
 def small_keys(options, keys):
@@ -174,12 +174,13 @@ def small_keys(options, keys):
     ]
     for node in theirs.nodes:
         node.kill()
-    for name, runs in zip(("A move without a rate limit", "Valkey's migration"), zip(*pairs)):
+    for name, runs in zip(("A move", "Valkey's migration"), zip(*pairs)):
         report(name, runs)
     print(f"| Ratio of their rates | {spread([a[0] / b[0] for a, b in pairs])} | 1.0 |")
-    shares = [share_of_throughput(ours) for _ in range(options.runs)]
+    shares, seconds = zip(*(share_of_throughput(ours) for _ in range(options.runs)))
     print(f"| Throughput of other slots during a move | {spread(shares)} | 0.7 |")
-    wait = longest_wait_ms(ours, lambda: ("INCR", MOVING_KEY), lambda: ours.move(128))
+    print(f"| A move beside those clients | {options.mebibytes / median(seconds):.0f} MiB/s | |")
+    wait = longest_wait_ms(ours, lambda: ("INCR", MOVING_KEY), ours.move)
     print(f"| Longest wait of a write to a moving key | {wait:.0f} ms | 250 ms |")
     for node in ours.nodes:
         node.kill()
@@ -212,7 +213,7 @@ def large_value(options):
 
     for _ in range(10 * options.budget * MEBIBYTE // VALUE_BYTES // BATCH):
         ours.client(*add(BATCH))
-    wait = longest_wait_ms(ours, add, lambda: ours.move(128))
+    wait = longest_wait_ms(ours, add, ours.move)
     name = f"Longest wait of a `ZADD` while its sorted set of {10 * options.budget} MiB moves"
     print(f"| {name} | {wait:.0f} ms | 250 ms |")
     for node in ours.nodes:

@@ -45,6 +45,8 @@ pub struct Batch {
     pub keys: u64,
     /// The bytes that it has sent so far.
     pub bytes: u64,
+    /// Whether clients have run commands in the source since the last batch.
+    pub has_clients: bool,
 }
 
 /// A group's leader. Any method may fail because it has lost its leadership, and a commit may take

@@ -14,6 +14,9 @@ const MAX_BATCH_BYTES: u64 = 2 << 20;
 const MIN_BATCH_BYTES: u64 = 16 << 10;
 /// A batch takes at most a second of the rate divided by this.
 const BATCHES_PER_SECOND: u64 = 4;
+/// While clients use the source, a copy with a rate rests for as long as each batch took, up to this.
+/// A rate that the machines cannot reach would otherwise leave the clients nothing.
+const MAX_REST_MS: u64 = 250;
 const IDLE_MS: u64 = 100;
 const RETRY_MS: u64 = 100;
 const INQUIRY_INTERVAL_MS: u64 = 500;
@@ -63,6 +66,7 @@ struct Session {
     asked_ms: u64,
     /// The length of the last batch, if it was part of the copy.
     copied_bytes: u64,
+    rests_until_ms: u64,
     rejected: Vec<u8>,
     /// The shortest backlog so far, and since when.
     backlog: Option<(u64, u64)>,
@@ -302,6 +306,10 @@ impl Session {
         let bytes = match batch.stage {
             Stage::Copying => {
                 (self.backlog, self.wants_pause) = (None, false);
+                if batch.has_clients {
+                    let elapsed_ms = now_ms.saturating_sub(self.asked_ms);
+                    self.rests_until_ms = now_ms + elapsed_ms.min(MAX_REST_MS);
+                }
                 return Some(batch);
             }
             Stage::CatchingUp(bytes) => bytes,
@@ -317,11 +325,11 @@ impl Session {
 
     /// The rate limits only the copy. A move that caught up more slowly might never end.
     fn wait_ms(&self, bytes_per_second: u64, now_ms: u64) -> u64 {
-        if self.batch.is_some() || self.paused_since_ms.is_some() {
+        if self.batch.is_some() || self.paused_since_ms.is_some() || bytes_per_second == 0 {
             return 0;
         }
-        let due_ms = (self.copied_bytes * 1000).checked_div(bytes_per_second).unwrap_or(0);
-        (self.asked_ms + due_ms).saturating_sub(now_ms)
+        let due_ms = self.asked_ms + self.copied_bytes * 1000 / bytes_per_second;
+        due_ms.max(self.rests_until_ms).saturating_sub(now_ms)
     }
 }
 
@@ -335,5 +343,35 @@ fn describe(batch: &Batch, outgoing: &Move) -> String {
         Stage::Copying => format!("copied {keys} keys, {sent} of about {planned} MiB"),
         Stage::CatchingUp(bytes) => format!("catching up, {} MiB of log behind", bytes >> 20),
         Stage::CaughtUp => "handing over".into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RATE: u64 = 100 << 20;
+
+    /// The wait after a batch of 1 MiB, for which `RATE` allows 10 ms.
+    fn wait_after(stage: Stage, has_clients: bool, elapsed_ms: u64, rate: u64) -> u64 {
+        let batch = Batch { data: Vec::new(), stage, held_log: 0, keys: 0, bytes: 0, has_clients };
+        let copied_bytes = if stage == Stage::Copying { 1 << 20 } else { 0 };
+        let mut session = Session { batch: Some(batch), copied_bytes, ..Session::default() };
+        session.acknowledge(Vec::new(), elapsed_ms).expect("a batch");
+        session.wait_ms(rate, elapsed_ms)
+    }
+
+    #[test]
+    fn a_copy_that_is_slower_than_its_rate_leaves_half_of_the_time_to_clients() {
+        assert_eq!(wait_after(Stage::Copying, true, 40, RATE), 40);
+        assert_eq!(wait_after(Stage::Copying, true, 2, RATE), 8);
+        assert_eq!(wait_after(Stage::Copying, true, 30_000, RATE), MAX_REST_MS);
+    }
+
+    #[test]
+    fn a_move_does_not_rest_without_clients_without_a_rate_or_while_it_catches_up() {
+        assert_eq!(wait_after(Stage::Copying, false, 40, RATE), 0);
+        assert_eq!(wait_after(Stage::Copying, true, 40, 0), 0);
+        assert_eq!(wait_after(Stage::CatchingUp(1), true, 40, RATE), 0);
     }
 }

@@ -251,7 +251,8 @@ impl Leader for Host<'_> {
             backlog => Stage::CatchingUp(backlog),
         };
         self.memory.export = Some((slots, end, scanned.end));
-        Ok(Batch { data: out.finish(), stage, held_log: end as u64 / 16 * 16, keys: 0, bytes: 0 })
+        let (held_log, has_clients) = (end as u64 / 16 * 16, end > position);
+        Ok(Batch { data: out.finish(), stage, held_log, keys: 0, bytes: 0, has_clients })
     }
 
     fn pause(&mut self, slots: &SlotSet) -> bool {

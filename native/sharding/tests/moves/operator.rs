@@ -60,7 +60,9 @@ impl World {
                 MoveId { number: self.next_number(), attempt: 0 },
                 self.some_slots(source, takes_all),
             );
-            self.change(source, MoveChange::Plan(Move { id, slots, target, ..Move::default() }))?;
+            let bytes_per_second = (id.number % 2) << 20;
+            let planned = Move { id, slots, target, bytes_per_second, ..Move::default() };
+            self.change(source, MoveChange::Plan(planned))?;
         }
         Ok(())
     }

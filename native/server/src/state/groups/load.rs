@@ -23,4 +23,9 @@ impl SlotLoad {
     pub(crate) fn of(&self, slot: u16) -> u64 {
         self.0.get().map_or(0, |counters| counters[usize::from(slot)].load(Relaxed))
     }
+
+    /// The same for all slots together.
+    pub(crate) fn total(&self) -> u64 {
+        self.0.get().map_or(0, |counters| counters.iter().map(|it| it.load(Relaxed)).sum())
+    }
 }

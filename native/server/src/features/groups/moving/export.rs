@@ -94,6 +94,8 @@ pub(super) struct Export {
     next_held_log: Lsn,
     /// How much of the log the last round has left unread.
     unread_bytes: u64,
+    /// The commands that this node had executed at the last batch.
+    commands: u64,
 }
 
 impl Checkpoint {
@@ -174,6 +176,7 @@ impl Export {
             held_log: 0,
             next_held_log: 0,
             unread_bytes: 0,
+            commands: server.groups().load.total(),
         };
         // Before any key, so that a later session knows from where on the target's keys may change.
         export.write_checkpoint(server)?;
@@ -250,7 +253,10 @@ impl Export {
         self.sent += len;
         self.checkpoint.bytes += len as u64;
         if self.unsent_bytes() == 0 {
-            (self.out, self.sent, self.held_log) = (Writer::default(), 0, self.next_held_log);
+            // The buffer is kept, because faulting in a new one takes longer than filling it.
+            self.out.0.clear();
+            self.out.0.shrink_to(2 * (max_bytes + PART_BYTES));
+            (self.sent, self.held_log) = (0, self.next_held_log);
         } else if self.sent > self.unsent_bytes() {
             self.out.0.drain(..std::mem::take(&mut self.sent));
         }
@@ -267,7 +273,9 @@ impl Export {
         let Checkpoint { keys, bytes, .. } = self.checkpoint;
         let queued = self.queue.iter().filter(|(_, has_changed)| !has_changed).count();
         let keys = keys.saturating_sub(queued as u64);
-        Ok(Batch { data: data.finish(), stage, held_log: self.held_log, keys, bytes })
+        let commands = server.groups().load.total();
+        let has_clients = std::mem::replace(&mut self.commands, commands) != commands;
+        Ok(Batch { data: data.finish(), stage, held_log: self.held_log, keys, bytes, has_clients })
     }
 
     /// Prepares about `max_bytes` of operations. Returns whether that has included a round of the log.

@@ -1,5 +1,6 @@
 //! Stores the keys of a move on its target, as ordinary writes that no command shows yet.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use ferric_commands::slot::shard_of;
@@ -147,8 +148,12 @@ impl Import {
             self.progress.newest = newest.to_vec();
             with_patience(server, |access| self.progress.write(access))?;
         }
-        let mut bytes = std::mem::take(&mut self.tail);
-        bytes.extend_from_slice(data.0);
+        let bytes = if self.tail.is_empty() {
+            Cow::Borrowed(data.0)
+        } else {
+            self.tail.extend_from_slice(data.0);
+            Cow::Owned(std::mem::take(&mut self.tail))
+        };
         let mut rest = &bytes[..];
         let operations: Vec<_> = std::iter::from_fn(|| Operation::take(&mut rest)).collect();
         let (mut done, mut rejected) = (0, Vec::new());
@@ -164,7 +169,7 @@ impl Import {
         }
         drop(operations);
         let applied = bytes.len() - rest.len();
-        self.tail = if applied == 0 { bytes } else { bytes[applied..].to_vec() };
+        self.tail = if applied == 0 { bytes.into_owned() } else { bytes[applied..].to_vec() };
         drop(changing);
         server.wait_for_commit(server.engine().written())?;
         self.check(server)?;
