@@ -45,8 +45,6 @@ pub struct Batch {
     pub keys: u64,
     /// The bytes that it has sent so far.
     pub bytes: u64,
-    /// Whether clients have run commands in the source since the last batch.
-    pub has_clients: bool,
 }
 
 /// A group's leader. Any method may fail because it has lost its leadership, and a commit may take
@@ -70,6 +68,9 @@ pub trait Leader {
 
     /// A random number.
     fn random(&mut self) -> u64;
+
+    /// Whether clients have run commands since the last call.
+    fn has_clients(&mut self) -> bool;
 
     /// On the source: begins to read the keys from a checkpoint. Returns [`Batch::held_log`].
     fn open_source(&mut self, outgoing: &Move, checkpoint: &[u8]) -> Result<u64, CopyError>;

@@ -51,8 +51,13 @@ pub enum Reply {
         /// How far earlier sessions have come. Empty at first.
         checkpoint: Vec<u8>,
     },
-    /// The batch is stored, except for these keys, which have to be sent whole.
-    Applied(Vec<u8>),
+    /// The batch is stored.
+    Applied {
+        /// Except for these keys, which have to be sent whole.
+        rejected: Vec<u8>,
+        /// Whether clients have used the target since the last batch.
+        has_clients: bool,
+    },
     /// The last batch is stored.
     Sealed(Seal),
     /// The group's epoch.
@@ -120,7 +125,9 @@ impl Reply {
         let mut out = begin(map);
         match self {
             Reply::Begun { token, checkpoint } => out.number(0u8).number(*token).bytes(checkpoint),
-            Reply::Applied(rejected) => out.number(1u8).bytes(rejected),
+            Reply::Applied { rejected, has_clients } => {
+                out.number(1u8).bytes(rejected).number(*has_clients)
+            }
             Reply::Sealed(seal) => {
                 seal.slots.write(out.number(2u8).number(seal.epoch).number(seal.handovers));
                 out.bytes(&seal.feed_cursor)
@@ -139,7 +146,7 @@ impl Reply {
         let (map, mut input) = open(bytes)?;
         let reply = match input.number::<u8>()? {
             0 => Reply::Begun { token: input.number()?, checkpoint: input.bytes()?.to_vec() },
-            1 => Reply::Applied(input.bytes()?.to_vec()),
+            1 => Reply::Applied { rejected: input.bytes()?.to_vec(), has_clients: input.flag()? },
             2 => Reply::Sealed(Seal {
                 epoch: input.number()?,
                 handovers: input.number()?,
@@ -177,7 +184,7 @@ mod tests {
         }
         for reply in [
             Reply::Begun { token: 1, checkpoint: vec![2] },
-            Reply::Applied(vec![3]),
+            Reply::Applied { rejected: vec![3], has_clients: true },
             Reply::Sealed(Seal {
                 epoch: 4,
                 handovers: 0,

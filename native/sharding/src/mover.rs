@@ -14,7 +14,7 @@ const MAX_BATCH_BYTES: u64 = 2 << 20;
 const MIN_BATCH_BYTES: u64 = 16 << 10;
 /// A batch takes at most a second of the rate divided by this.
 const BATCHES_PER_SECOND: u64 = 4;
-/// While clients use the source, a copy with a rate rests for as long as each batch took, up to this.
+/// While clients use either group, a copy with a rate rests for as long as each batch took, up to this.
 /// A rate that the machines cannot reach would otherwise leave the clients nothing.
 const MAX_REST_MS: u64 = 250;
 const IDLE_MS: u64 = 100;
@@ -24,11 +24,13 @@ const REQUEST_TIMEOUT_MS: u64 = 45_000;
 /// The slots are paused once a round of catching up takes no longer, or after this many rounds.
 const SHORT_ROUND_MS: u64 = 30;
 const MAX_CAUGHT_UP_ROUNDS: u64 = 4;
-/// They are also paused when the backlog has not shrunk by a tenth for this long. Such pauses slow
-/// their writers until the target keeps up.
+/// They are also paused when the backlog has not shrunk for this long. Such pauses slow their writers
+/// until the target keeps up.
 const MAX_STALL_MS: u64 = 2000;
-/// A pause that has not led to the last batch ends after the first time. Each further one may last
-/// a quarter longer, up to the second.
+/// A backlog has shrunk when it has lost a tenth, or this much.
+const SHRINK_BYTES: u64 = 1 << 20;
+/// A pause that has not led to the last batch ends after the first time. Unless the backlog has
+/// shrunk since the pause before, the next one may last a quarter longer, up to the second.
 const FIRST_PAUSE_MS: u64 = 120;
 const MAX_PAUSE_MS: u64 = 2000;
 /// The slots are served for at least this long between two pauses.
@@ -184,8 +186,11 @@ impl Mover {
                 self.activity = format!("waiting for group {target}: {reason}");
                 return Ok(Action::Wait(RETRY_MS));
             }
-            (Some(Ok(Reply::Applied(rejected))), Some(session)) => {
+            (Some(Ok(Reply::Applied { rejected, has_clients })), Some(session)) => {
                 let batch = session.acknowledge(rejected, now_ms).ok_or_else(unexpected)?;
+                if leader.has_clients() || has_clients {
+                    session.rest(now_ms);
+                }
                 if session.paused_since_ms.is_none() && outgoing.held_log != Some(batch.held_log) {
                     leader.commit(MoveChange::Hold(id, batch.held_log))?;
                 }
@@ -292,8 +297,21 @@ impl Session {
     fn end_pause(&mut self, leader: &mut impl Leader, now_ms: u64) {
         if self.paused_since_ms.take().is_some() {
             leader.resume();
+            self.plan_next_pause(now_ms);
+        }
+    }
+
+    fn plan_next_pause(&mut self, now_ms: u64) {
+        let last_end_ms = self.next_pause_ms.saturating_sub(PAUSE_GAP_MS);
+        if self.backlog.is_none_or(|(_, since_ms)| since_ms <= last_end_ms) {
             self.max_pause_ms = (self.max_pause_ms * 5 / 4).min(MAX_PAUSE_MS);
-            self.next_pause_ms = now_ms + PAUSE_GAP_MS;
+        }
+        self.next_pause_ms = now_ms + PAUSE_GAP_MS;
+    }
+
+    fn rest(&mut self, now_ms: u64) {
+        if self.copied_bytes > 0 {
+            self.rests_until_ms = now_ms + now_ms.saturating_sub(self.asked_ms).min(MAX_REST_MS);
         }
     }
 
@@ -306,16 +324,12 @@ impl Session {
         let bytes = match batch.stage {
             Stage::Copying => {
                 (self.backlog, self.wants_pause) = (None, false);
-                if batch.has_clients {
-                    let elapsed_ms = now_ms.saturating_sub(self.asked_ms);
-                    self.rests_until_ms = now_ms + elapsed_ms.min(MAX_REST_MS);
-                }
                 return Some(batch);
             }
             Stage::CatchingUp(bytes) => bytes,
             Stage::CaughtUp => 0,
         };
-        let shortest = self.backlog.filter(|(shortest, _)| bytes >= shortest - shortest / 10);
+        let shortest = self.backlog.filter(|(it, _)| bytes >= it - (it / 10).min(SHRINK_BYTES));
         let (_, since_ms) = *self.backlog.insert(shortest.unwrap_or((bytes, now_ms)));
         self.wants_pause |= is_caught_up && now_ms <= self.asked_ms + SHORT_ROUND_MS
             || self.caught_up_rounds >= MAX_CAUGHT_UP_ROUNDS
@@ -350,28 +364,54 @@ fn describe(batch: &Batch, outgoing: &Move) -> String {
 mod tests {
     use super::*;
 
-    const RATE: u64 = 100 << 20;
+    const MIB: u64 = 1 << 20;
 
-    /// The wait after a batch of 1 MiB, for which `RATE` allows 10 ms.
-    fn wait_after(stage: Stage, has_clients: bool, elapsed_ms: u64, rate: u64) -> u64 {
-        let batch = Batch { data: Vec::new(), stage, held_log: 0, keys: 0, bytes: 0, has_clients };
-        let copied_bytes = if stage == Stage::Copying { 1 << 20 } else { 0 };
-        let mut session = Session { batch: Some(batch), copied_bytes, ..Session::default() };
-        session.acknowledge(Vec::new(), elapsed_ms).expect("a batch");
+    fn acknowledge(session: &mut Session, stage: Stage, now_ms: u64) {
+        session.batch = Some(Batch { data: Vec::new(), stage, held_log: 0, keys: 0, bytes: 0 });
+        session.acknowledge(Vec::new(), now_ms).expect("a batch");
+    }
+
+    /// The wait after a batch while there are clients.
+    fn wait_after(copied_bytes: u64, elapsed_ms: u64, rate: u64) -> u64 {
+        let mut session = Session { copied_bytes, ..Session::default() };
+        session.rest(elapsed_ms);
         session.wait_ms(rate, elapsed_ms)
     }
 
     #[test]
     fn a_copy_that_is_slower_than_its_rate_leaves_half_of_the_time_to_clients() {
-        assert_eq!(wait_after(Stage::Copying, true, 40, RATE), 40);
-        assert_eq!(wait_after(Stage::Copying, true, 2, RATE), 8);
-        assert_eq!(wait_after(Stage::Copying, true, 30_000, RATE), MAX_REST_MS);
+        assert_eq!(wait_after(MIB, 40, 100 * MIB), 40);
+        assert_eq!(wait_after(MIB, 2, 100 * MIB), 8);
+        assert_eq!(wait_after(MIB, 30_000, 100 * MIB), MAX_REST_MS);
     }
 
     #[test]
-    fn a_move_does_not_rest_without_clients_without_a_rate_or_while_it_catches_up() {
-        assert_eq!(wait_after(Stage::Copying, false, 40, RATE), 0);
-        assert_eq!(wait_after(Stage::Copying, true, 40, 0), 0);
-        assert_eq!(wait_after(Stage::CatchingUp(1), true, 40, RATE), 0);
+    fn a_move_does_not_rest_without_a_rate_or_while_it_catches_up() {
+        assert_eq!(wait_after(MIB, 40, 0), 0);
+        assert_eq!(wait_after(0, 40, 100 * MIB), 0);
+    }
+
+    #[test]
+    fn a_long_backlog_causes_a_pause_only_once_it_stops_shrinking() {
+        let mut session = Session::default();
+        for second in 0..=10 {
+            acknowledge(&mut session, Stage::CatchingUp((2000 - 20 * second) * MIB), second * 1000);
+            assert!(!session.wants_pause, "after {second} s");
+        }
+        acknowledge(&mut session, Stage::CatchingUp(1800 * MIB), 10_000 + MAX_STALL_MS);
+        assert!(session.wants_pause);
+    }
+
+    #[test]
+    fn pauses_grow_only_while_the_backlog_does_not_shrink() {
+        let mut session = Session { max_pause_ms: FIRST_PAUSE_MS, ..Session::default() };
+        for round in 1..=20 {
+            acknowledge(&mut session, Stage::CatchingUp((800 - 10 * round) * MIB), round * 200);
+            session.plan_next_pause(round * 200);
+        }
+        assert_eq!(session.max_pause_ms, FIRST_PAUSE_MS);
+        acknowledge(&mut session, Stage::CatchingUp(600 * MIB), 4200);
+        session.plan_next_pause(4200);
+        assert_eq!(session.max_pause_ms, FIRST_PAUSE_MS * 5 / 4);
     }
 }

@@ -65,7 +65,7 @@ impl Receiver {
                 check_clock(ahead_ms, MAX_BATCH_AGE_MS, true)?;
                 let rejected = self.apply(leader, token, &data)?;
                 if !is_last || !rejected.is_empty() {
-                    return Ok(Reply::Applied(rejected));
+                    return Ok(Reply::Applied { rejected, has_clients: leader.has_clients() });
                 }
                 let feed_cursor = leader.seal()?;
                 if let Some(incoming) = record.incoming.as_ref().filter(|_| !record.is_sealed) {

@@ -213,6 +213,10 @@ impl Leader for Host<'_> {
         self.now_ms
     }
 
+    fn has_clients(&mut self) -> bool {
+        self.random.bool()
+    }
+
     fn random(&mut self) -> u64 {
         self.random.u64(..)
     }
@@ -251,8 +255,7 @@ impl Leader for Host<'_> {
             backlog => Stage::CatchingUp(backlog),
         };
         self.memory.export = Some((slots, end, scanned.end));
-        let (held_log, has_clients) = (end as u64 / 16 * 16, end > position);
-        Ok(Batch { data: out.finish(), stage, held_log, keys: 0, bytes: 0, has_clients })
+        Ok(Batch { data: out.finish(), stage, held_log: end as u64 / 16 * 16, keys: 0, bytes: 0 })
     }
 
     fn pause(&mut self, slots: &SlotSet) -> bool {

@@ -92,10 +92,8 @@ pub(super) struct Export {
     /// The address that the last checkpoint needs: of those that have left, and of those in `out`.
     held_log: Lsn,
     next_held_log: Lsn,
-    /// How much of the log the last round has left unread.
+    /// How much of the log is still to be read.
     unread_bytes: u64,
-    /// The commands that this node had executed at the last batch.
-    commands: u64,
 }
 
 impl Checkpoint {
@@ -176,7 +174,6 @@ impl Export {
             held_log: 0,
             next_held_log: 0,
             unread_bytes: 0,
-            commands: server.groups().load.total(),
         };
         // Before any key, so that a later session knows from where on the target's keys may change.
         export.write_checkpoint(server)?;
@@ -247,7 +244,12 @@ impl Export {
 
         // A batch begins with the end of the log, which no value in it is newer than.
         let (mut data, mut newest) = (Writer::default(), Vec::new());
-        server.engine().feed_position(0, true).map_err(log_error)?.encode(&mut newest);
+        let end = server.engine().feed_position(0, true).map_err(log_error)?;
+        end.encode(&mut newest);
+        if !has_read_log {
+            // The log has grown since the last round, by much if a large value was sent meanwhile.
+            self.unread_bytes = end.unread().saturating_sub(self.checkpoint.position.unread());
+        }
         let len = self.unsent_bytes().min(max_bytes + PART_BYTES);
         data.bytes(newest).0.extend_from_slice(&self.out.0[self.sent..][..len]);
         self.sent += len;
@@ -273,9 +275,7 @@ impl Export {
         let Checkpoint { keys, bytes, .. } = self.checkpoint;
         let queued = self.queue.iter().filter(|(_, has_changed)| !has_changed).count();
         let keys = keys.saturating_sub(queued as u64);
-        let commands = server.groups().load.total();
-        let has_clients = std::mem::replace(&mut self.commands, commands) != commands;
-        Ok(Batch { data: data.finish(), stage, held_log: self.held_log, keys, bytes, has_clients })
+        Ok(Batch { data: data.finish(), stage, held_log: self.held_log, keys, bytes })
     }
 
     /// Prepares about `max_bytes` of operations. Returns whether that has included a round of the log.

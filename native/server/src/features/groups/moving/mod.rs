@@ -64,6 +64,8 @@ pub enum MoveStep {
 struct Sessions {
     export: Option<Export>,
     import: Option<Import>,
+    /// The commands that this node had executed at the last batch.
+    commands: u64,
 }
 
 struct Host<'a> {
@@ -195,6 +197,11 @@ impl Leader for Host<'_> {
 
     fn random(&mut self) -> u64 {
         random_u64()
+    }
+
+    fn has_clients(&mut self) -> bool {
+        let commands = self.server.groups().load.total();
+        std::mem::replace(&mut self.sessions.commands, commands) != commands
     }
 
     fn open_source(&mut self, outgoing: &Move, checkpoint: &[u8]) -> Result<u64, CopyError> {

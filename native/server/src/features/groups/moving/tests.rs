@@ -529,3 +529,18 @@ fn a_cursor_from_before_the_remembered_moves_is_refused() {
     }
     assert!(matches!(pair.stores[0].ask(&format!("FERRICSTORE.CHANGES {start}")), Value::Error(_)));
 }
+
+#[test]
+fn the_backlog_includes_what_was_logged_since_the_last_round() {
+    let mut pair = Pair::new();
+    let source = &mut pair.stores[0];
+    let outgoing = Move { slots: UPPER.parse().expect("slots"), ..Move::default() };
+    let mut export = Export::open(&source.server, &outgoing, &[]).expect("readable");
+    let mut next = |source: &Store| export.next_batch(&source.server, 4096, &[]).expect("readable");
+    while next(source).stage != ferric_sharding::Stage::CaughtUp {}
+    (0..200).for_each(|n| source.write(&format!("SET {{a}}{n} {n:0200}")));
+    next(source);
+    (0..500).for_each(|n| source.write(&format!("SET {{b}}{n} {n:0200}")));
+    let stage = next(source).stage;
+    assert!(matches!(stage, ferric_sharding::Stage::CatchingUp(100_000..)), "{stage:?}");
+}
