@@ -9,7 +9,7 @@ fn an_alias_follows_its_updates_and_survives_a_restart() {
     let _simulation = simulated();
     let mut store = with_index();
     store.write("FT.CREATE j PREFIX 1 d:2 SCHEMA n NUMERIC; FT.ALIASADD a i");
-    assert_eq!(store.say("FT.SEARCH a * NOCONTENT"), "2 d:1 d:2");
+    assert_eq!(store.say("FT.SEARCH a * NOCONTENT SORTBY n"), "2 d:1 d:2");
     assert_eq!(store.say("FT.ALIASADD a j"), "Alias already exists");
     assert!(store.say("FT.ALIASADD b a").contains("name is an alias itself"));
     store.write("FT.ALIASUPDATE a j");
