@@ -165,20 +165,20 @@ impl Log {
         }
     }
 
-    /// Takes all ready frames, including the open one. Also returns the position that is durable
-    /// once they are, and the location of the next frame if its segment needs a file now.
-    fn take_frames(&self) -> (Vec<SealedFrame>, Durable, Option<SealedFrame>) {
+    /// Takes all ready frames, including the open one. Also returns the location of the next frame
+    /// if its segment needs a file now.
+    fn take_frames(&self) -> (Vec<SealedFrame>, Option<SealedFrame>) {
         let mut tail = self.hold();
         let mut frames: Vec<SealedFrame> = tail.sealed.drain(..).collect();
         frames.extend(tail.seal());
         tail.making_file = std::mem::take(&mut tail.wants_file);
         let next = tail.making_file.then(|| tail.open_frame());
-        let (position, previous_end) = (tail.frame_start, tail.previous_end);
+        let position = tail.frame_start;
         drop(tail);
         // Without the lock: copying a large value takes long.
         self.reservation.wait_for_writers(position);
         self.submitted.store(position, Ordering::Release);
-        (frames, Durable { position, previous_end }, next)
+        (frames, next)
     }
 }
 
@@ -207,7 +207,7 @@ impl Committer {
     }
 
     fn commit_all(&mut self, submission: Submission) -> Result<()> {
-        let (frames, durable, next) = self.log.take_frames();
+        let (frames, next) = self.log.take_frames();
         self.waiting.extend(frames);
         let submission = if self.waiting.len() == 1 { submission } else { Submission::Queued };
         while let Some(sealed) = self.waiting.front().copied() {
@@ -221,16 +221,15 @@ impl Committer {
             self.waiting.pop_front();
             let record_bytes = sealed.end - sealed.start - frame::HEADER;
             self.log.count_frame(len, records, record_bytes);
-            // Not up to the next frame: if that is in another segment, other stores may continue in
-            // this one.
-            let reached = if self.waiting.is_empty() { durable } else { Durable::behind(&sealed) };
-            self.publish(reached, self.number + 1);
+            // Not up to the next frame: that may be in a segment without a file, and then recovery
+            // or another store may continue in this one.
+            self.publish(Durable::behind(&sealed), self.number + 1);
         }
         if let Some(next) = next {
             let is_ready = self.waiting.is_empty() && self.prepare(&next)?;
             self.log.file_made();
             if is_ready {
-                self.publish(durable, self.number + 1);
+                self.publish(Durable::before(&next), self.number + 1);
             }
         }
         Ok(())

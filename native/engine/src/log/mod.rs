@@ -330,7 +330,16 @@ impl Log {
     pub(crate) fn written(&self) -> Lsn {
         // Not `durable` when no record waits: the committer may have taken some and be writing
         // them.
-        self.lock_tail().frames_end()
+        self.frames_end(&self.lock_tail())
+    }
+
+    /// Where the frames end, were the open one sealed now. An empty segment counts only once it has
+    /// its file: on a full disk, that is not tried again before the next write.
+    fn frames_end(&self, tail: &Tail) -> Lsn {
+        if !self.is_shared() && tail.is_unused(self.segments.size().trailing_zeros()) {
+            return tail.previous_end.max(self.durable());
+        }
+        tail.frames_end()
     }
 
     /// Why the log has failed. Writes are already refused when a caller sees this.
@@ -465,7 +474,7 @@ impl Log {
     /// Whether `len` more bytes would exceed the limit on unsynced bytes. A write counts with at
     /// most half of the limit, so that a long one gets through between the writes of others.
     fn is_behind(&self, tail: &Tail, len: u64) -> bool {
-        let is_behind = tail.address.saturating_sub(self.durable()) > FRAME_HEADER
+        let is_behind = self.frames_end(tail) > self.durable()
             && tail.address + len.min(self.max_undurable / 2) > self.undurable_limit();
         if is_behind {
             self.longest_delayed.fetch_max(len, Ordering::Relaxed);
@@ -703,7 +712,7 @@ impl Log {
     /// Bytes written and not yet durable.
     pub(crate) fn undurable(&self) -> u64 {
         let tail = self.lock_tail();
-        let end = if tail.has_records() { tail.address } else { tail.frame_start };
+        let end = if tail.has_records() { tail.address } else { self.frames_end(&tail) };
         end.saturating_sub(self.durable())
     }
 

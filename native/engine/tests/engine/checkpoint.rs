@@ -9,9 +9,7 @@ use std::time::Duration;
 
 use ferric_engine::io::sim::{Fault, SimIo};
 use ferric_engine::io::{Io, OpenMode};
-use ferric_engine::{
-    Access, Durability, Engine, ManualClock, OpenError, Options, ReadError, tools,
-};
+use ferric_engine::{Access, Engine, ManualClock, OpenError, Options, ReadError};
 use ferric_runtime::sim::Simulation;
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::thread;
@@ -22,7 +20,7 @@ use crate::common::model::{Model, Step, execute, random_step, value};
 use crate::common::rng::Rng;
 use crate::common::{
     NOW, await_state, disk, dump, first_seed, get, key, one_processor, options, put, quiet, rounds,
-    simulated, wait, watch, write,
+    simulated, wait, write,
 };
 
 fn open(io: &SimIo) -> Arc<Engine> {
@@ -682,32 +680,4 @@ fn a_segment_in_memory_gets_its_hint_without_being_read() {
     checkpoint(&engine).expect("taken");
     assert_eq!(engine.stats().maintenance_error, None);
     assert!(len() > without_hint);
-}
-
-#[test]
-fn a_checkpoint_that_ends_in_a_segment_without_a_file_does_not_prevent_a_rebuild() {
-    let _simulation = simulated();
-    let io = SimIo::new();
-    let durability = Durability::Async { interval: Duration::from_secs(3600) };
-    let settings = |io: &SimIo| Options { durability, ..quiet(Arc::new(io.clone())) };
-    let engine = Engine::open(Options { maintenance: true, ..settings(&io) }).expect("open");
-    put(&engine, b"key", &[1; 100_000]).expect("put");
-    watch::checkpoint(&engine).expect("checkpoint");
-    io.on_call(Box::new(|io, number| {
-        if io.faults_fired() == 0 && io.file_names().iter().any(|it| it.ends_with("segment.new")) {
-            io.fail_at(number + 1, Fault::Enospc);
-        }
-    }));
-    // A frame is pending when the log leaves the large segment, and the next one cannot be made.
-    put(&engine, b"key", b"small").expect("put");
-    await_state(&engine, |_| io.faults_fired() > 0);
-    watch::checkpoint(&engine).expect("checkpoint");
-
-    let image = io.snapshot();
-    assert_eq!(disk::segments(&image).len(), 1);
-    let mut tool = tools::Settings::new(Arc::new(image.clone()));
-    let report = tools::check(&settings(&image).dir, &mut tool).expect("checked");
-    assert!(report.is_intact(), "{:?}", report.corruptions);
-    let reopened = Engine::open(Options { shards: 5, ..settings(&image) }).expect("it opens");
-    assert_eq!(get(&reopened, b"key"), Some(b"small".to_vec()));
 }

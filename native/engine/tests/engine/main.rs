@@ -21,6 +21,7 @@ mod disks;
 mod expiry;
 mod faults;
 mod incomplete;
+mod log_end;
 mod memory;
 mod model;
 mod names;

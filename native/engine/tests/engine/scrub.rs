@@ -10,7 +10,7 @@ use ferric_engine::io::sim::SimIo;
 use ferric_engine::{BackupSummary, Durability, Engine, Options, Verifier, VerifyError};
 use ferric_test_support::{CapturedLog, Receive};
 
-use crate::common::disk::{RecordLocation, bytes, records};
+use crate::common::disk::{RecordLocation, bytes, overwrite, records};
 use crate::common::model::value;
 use crate::common::{eventually, get, options, put, simulated, wait};
 
@@ -245,4 +245,23 @@ fn a_backup_is_verified_file_by_file_and_its_corruption_is_the_stores() {
     let own = |file: &PathBuf| Path::new("/store").join(file.file_name().expect("a name"));
     let listed: Vec<PathBuf> = engine.corruption().into_iter().map(|it| it.file).collect();
     assert_eq!(listed, [own(&segments[1]), own(last)]);
+}
+
+#[test]
+fn the_checkpoint_after_corruption_in_the_open_segment_begins_in_the_next_one() {
+    let _simulation = simulated();
+    let io = SimIo::new();
+    let engine = Engine::open(settings(&io)).expect("open");
+    for n in 0..3 {
+        assert!(wait(&engine, put(&engine, &name(n), &value(n, 15_000)).expect("put")));
+    }
+    let record = flip(&io, b"k0");
+    let corrupt = bytes(&io, &record.file);
+    assert_eq!(scrub(&engine), [record.file.as_path()]);
+    eventually("a checkpoint is taken", || engine.stats().checkpoints > 0);
+    // The failing disk has not kept the block that was rewritten from memory.
+    let image = io.snapshot();
+    overwrite(&image, &record.file, 0, &corrupt[..record.offset + record.len]);
+    let engine = Engine::open(settings(&image)).expect("it opens");
+    assert_eq!(get(&engine, b"k2"), Some(value(2, 15_000)));
 }

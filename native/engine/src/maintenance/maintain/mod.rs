@@ -333,7 +333,7 @@ impl Worker {
             if self.background && !round.ending {
                 self.resolver.step(&self.shared.core);
                 self.monitor.round(&self.shared.core);
-                self.urgent |= self.monitor.take_checkpoint_request();
+                self.urgent |= self.monitor.take_checkpoint_request(&self.shared.core);
             }
             if self.shared.core.log.failure().is_some() {
                 // Memory may hold writes that will never reach the disk.

@@ -50,6 +50,13 @@ impl Chain {
         Chain { log_id, end, number, term, last_frame: None, last_header: None, committed: end }
     }
 
+    /// Takes the last frame's number and term from `mark`, if compaction has removed that frame.
+    pub(crate) fn number_from(&mut self, mark: &Mark) {
+        if self.number.is_none() {
+            (self.number, self.term) = (Some(mark.number - 1), mark.term);
+        }
+    }
+
     /// Number of the last frame, or 0 if there is none, and its term.
     pub(crate) fn last(&self) -> (u64, Term) {
         (self.number.unwrap_or(0), self.term)

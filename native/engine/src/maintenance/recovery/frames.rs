@@ -58,7 +58,7 @@ pub(super) fn shared_end(inventory: &Inventory, chain: &Chain) -> Result<SharedE
     let mut known = LogEnd { before, ..LogEnd::default() };
     let (log_id, end) = (chain.log_id, chain.end);
     let (mut limit, mut uncommitted) = (end, UncommittedFrames::default());
-    let log_next = inventory.list.as_ref().map_or(0, |list| list.log_next);
+    let log_next = inventory.log_next();
     let mut committed = chain.committed;
     for segment in inventory.log.iter().rev() {
         // Except for the log's first segment, one is listed only once its first frame is committed.

@@ -136,6 +136,11 @@ impl Inventory {
             .try_for_each(|path| files.remove_if_there(path).map_err(OpenError::io("remove", path)))
     }
 
+    /// The first log segment that is newer than the list of segments.
+    pub(crate) fn log_next(&self) -> u64 {
+        self.list.as_ref().map_or(0, |list| list.log_next)
+    }
+
     /// Segments of every region.
     pub(crate) fn segments(&self) -> impl Iterator<Item = &SegmentFile> {
         self.merged.iter().chain(&self.log)

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::inventory::{Inventory, SegmentFile};
+use super::log_end::CheckpointRange;
 use super::state::{Parts, State, in_parallel};
 use crate::base::deferred_free::DeferredFree;
 use crate::base::io::OpenMode;
 use crate::format::address::{MAX_LOG, POSITION_BITS, disk_record, position};
-use crate::format::record::frame::BLOCK;
 use crate::format::record::manifest::Manifest;
 use crate::keyspace::index::{IndexLoader, Slot};
 use crate::log::Files;
@@ -23,13 +23,13 @@ pub(crate) struct Loaded {
 /// Why a checkpoint cannot be used.
 pub(crate) struct Unusable {
     pub reason: String,
-    /// The address that the log must reach all the same, or 0 if the checkpoint proves nothing.
-    pub log_end: u64,
+    /// What the checkpoint says about the log all the same, if it applies to this log.
+    pub range: Option<CheckpointRange>,
 }
 
 impl From<String> for Unusable {
     fn from(reason: String) -> Unusable {
-        Unusable { reason, log_end: 0 }
+        Unusable { reason, range: None }
     }
 }
 
@@ -47,9 +47,8 @@ pub(crate) fn load(
     let footer = read_footer(&file)?;
     verify_applies(&footer, inventory, manifest, id)?;
     let of = &footer.of;
-    // The log can have moved on to a segment that has no frame, and so perhaps no file.
-    let log_end = if of.end % (1 << files.shift) == BLOCK { 0 } else { of.end };
-    let unusable = |reason| Unusable { reason, log_end };
+    let range = Some(CheckpointRange { begin: of.mark, end: of.end });
+    let unusable = |reason| Unusable { reason, range };
     if footer.sections.len() != usize::from(options.shards) {
         return Err(unusable(format!("it was taken with {} shards", footer.sections.len())));
     }
@@ -88,18 +87,22 @@ fn verify_applies(
     if let Some(missing) = of.segments.iter().find(|number| !present.contains(number)) {
         return Err(format!("it needs segment {missing:#x}, which has been compacted"));
     }
-    if !is_complete_from(inventory, of.mark.position) {
+    if !is_complete_from(inventory, of.mark.position, manifest.shift) {
         return Err("later segments have been compacted".into());
     }
     Ok(())
 }
 
 /// Whether all log segments from `begin` on are present.
-fn is_complete_from(inventory: &Inventory, begin: u64) -> bool {
+fn is_complete_from(inventory: &Inventory, begin: u64, shift: u32) -> bool {
     let behind = inventory.log.iter().filter(|segment| segment.limit >= begin);
     // A removed earlier segment may have ended exactly at `begin`.
     let follows = |first: &SegmentFile| first.start < begin || first.header.previous_end == begin;
     if !behind.clone().next().is_none_or(follows) {
+        return false;
+    }
+    let limit = behind.clone().next_back().map_or(begin, |last| last.limit);
+    if limit < inventory.log_next() << shift {
         return false;
     }
     let pairs = behind.clone().zip(behind.skip(1));

@@ -7,6 +7,7 @@ mod expired;
 mod frames;
 mod inventory;
 mod load;
+mod log_end;
 mod prehashed;
 mod rebuild;
 mod replay;
@@ -47,6 +48,7 @@ use chain::Chain;
 use frames::SharedEnd;
 use inventory::{Inventory, SegmentFile};
 use load::{Loaded, Unusable, load};
+use log_end::CheckpointRange;
 use replay::Context;
 use state::{Finished, State};
 
@@ -54,9 +56,6 @@ use state::{Finished, State};
 const MEMORY_DIVISOR: u64 = 16;
 /// The same divisor for the cloud tier's local limit.
 const LOCAL_LIMIT_DIVISOR: u64 = 64;
-
-const ENDS_BEFORE_CHECKPOINT: &str =
-    "a frame is missing or corrupt before the end of the checkpoint";
 
 const SEGMENT_SHIFTS: std::ops::RangeInclusive<u32> = 16..=30;
 
@@ -268,7 +267,7 @@ fn read_index(
     deferred_free: &DeferredFree,
 ) -> Result<Read, OpenError> {
     let mut note = None;
-    let mut checkpointed_end = 0;
+    let (mut rejected, mut used) = (None, None);
     let ids = inventory.list.as_ref().map_or([0, 0], |list| [list.newest, list.older]);
     for (id, kind) in ids.into_iter().zip(["checkpoint", "older checkpoint"]) {
         if id == 0 {
@@ -276,23 +275,35 @@ fn read_index(
         }
         match load(files, inventory, options, manifest, deferred_free, id) {
             Ok(loaded) => {
-                let report = Report { kind, note, replayed: 0 };
-                let hash_seed = manifest.hash_seed;
-                let context = Context { options, segments, hash_seed, deferred_free };
-                return read_end(files, inventory, context, loaded, report, deferred_free);
+                used = Some((loaded, kind));
+                break;
             }
-            Err(Unusable { reason, log_end }) => {
+            Err(Unusable { reason, range }) => {
                 options.check_can_continue()?;
-                checkpointed_end = checkpointed_end.max(log_end);
+                rejected = rejected.or(range);
                 note = note.or(Some(format!("checkpoint {id}: {reason}")));
             }
         }
     }
-    let identity = (manifest.log_id, manifest.hash_seed);
-    let rebuilt = rebuild::rebuild(inventory, options, identity, deferred_free)?;
-    if let Some(last) = inventory.log.last().filter(|_| rebuilt.chain.end < checkpointed_end) {
-        return Err(last.corrupt(rebuilt.chain.end, ENDS_BEFORE_CHECKPOINT));
-    }
+    let context = Context { options, segments, hash_seed: manifest.hash_seed, deferred_free };
+    let mut index = match used {
+        Some((loaded, kind)) => {
+            read_end(files, inventory, context, loaded, Report { kind, note, replayed: 0 })?
+        }
+        None => read_all(files, inventory, context, note)?,
+    };
+    log_end::settle(files, inventory, &mut index, rejected)?;
+    Ok(index)
+}
+
+/// Rebuilds the index from all segments. `note` says why no checkpoint was used.
+fn read_all(
+    files: &Files,
+    inventory: &Inventory,
+    Context { options, segments, hash_seed, deferred_free }: Context<'_>,
+    note: Option<String>,
+) -> Result<Read, OpenError> {
+    let rebuilt = rebuild::rebuild(inventory, options, (files.log_id, hash_seed), deferred_free)?;
     let last = inventory.log.last().zip(rebuilt.last);
     let last = last.map(|(segment, mapping)| keep(segments, segment, mapping, deferred_free));
     let empty = inventory.log.is_empty() && inventory.merged.is_empty();
@@ -309,8 +320,8 @@ fn read_end(
     context: Context<'_>,
     loaded: Loaded,
     report: Report,
-    deferred_free: &DeferredFree,
 ) -> Result<Read, OpenError> {
+    let Context { segments, deferred_free, .. } = context;
     let Loaded { footer, mut state } = loaded;
     let of = &footer.of;
     let begin = of.mark.position;
@@ -330,19 +341,12 @@ fn read_end(
     let tail = replay::Tail { begin, segments: behind.iter().copied().zip(&mappings).collect() };
     replay::replay(context, &tail, &mut chain, &mut state)?;
     chain.committed = chain.committed.max(of.end);
-    if chain.end < of.end {
-        let missing = |segment: &&SegmentFile| segment.corrupt(chain.end, ENDS_BEFORE_CHECKPOINT);
-        let no_file = || OpenError::Corrupt {
-            file: files.path_of(begin >> files.shift),
-            offset: 0,
-            what: "the segment is missing".into(),
-        };
-        return Err(behind.last().map_or_else(no_file, missing));
-    }
+    let range = CheckpointRange { begin: of.mark, end: of.end };
+    log_end::verify_reaches(files, inventory, &chain, range)?;
     let kept = behind
         .iter()
         .zip(mappings)
-        .map(|(segment, mapping)| keep(context.segments, segment, mapping, deferred_free));
+        .map(|(segment, mapping)| keep(segments, segment, mapping, deferred_free));
     let last = kept.last();
     let used = UsedCheckpoint {
         id: of.id,
@@ -521,9 +525,8 @@ fn resume(
         Ok(Resume { tail, current: None })
     };
     let Some((last, memory)) = inventory.log.last().zip(index.last.as_ref()) else {
-        // No segment has a frame that is newer than the checkpoint, if there is one.
-        let next = inventory.list.as_ref().map_or(0, |list| list.log_next);
-        let number = if index.used.id == 0 { next } else { end / size };
+        // The log continues in a segment that has no file yet.
+        let number = if index.used.id == 0 { inventory.log_next() } else { end / size };
         if index.used.id != 0 && end != number * size + BLOCK {
             let (file, what) = (files.path_of(number), "the segment is missing".into());
             return Err(OpenError::Corrupt { file, offset: 0, what });

@@ -11,7 +11,8 @@ use ferric_runtime::time;
 
 use super::inspection::{Inspection, check, names, own_name};
 use super::restore::restore_from_memory;
-use crate::format::address::ChainLocation;
+use crate::Lsn;
+use crate::format::address::{ChainLocation, is_in_log};
 use crate::format::spaces::{PAGES, is_hidden};
 use crate::keyspace::chains::ColdValue;
 use crate::keyspace::index::Slot;
@@ -40,8 +41,9 @@ pub(crate) struct CorruptionMonitor {
     /// Segments that have been inspected.
     inspected: HashSet<u64>,
     inspection: Option<Inspection>,
-    /// The log has moved past a corrupt segment, which the next start must not have to read.
-    wants_checkpoint: bool,
+    /// The end of a corrupt segment, which the next start must not have to read. A checkpoint is
+    /// due when the durable position has passed it.
+    checkpoint_after: Option<Lsn>,
     /// How many corrupt records have been reported, and the count at which the next summary is
     /// logged.
     reported: u64,
@@ -57,7 +59,7 @@ impl CorruptionMonitor {
             files,
             inspected: HashSet::default(),
             inspection: None,
-            wants_checkpoint: false,
+            checkpoint_after: None,
             reported: 0,
             next_line: 2 * MAX_LOG_LINES,
         }
@@ -69,8 +71,8 @@ impl CorruptionMonitor {
     }
 
     /// Whether a checkpoint is due because of corruption. Clears the request.
-    pub(crate) fn take_checkpoint_request(&mut self) -> bool {
-        std::mem::take(&mut self.wants_checkpoint)
+    pub(crate) fn take_checkpoint_request(&mut self, core: &Core) -> bool {
+        self.checkpoint_after.take_if(|limit| core.log.durable() > *limit).is_some()
     }
 
     /// Does one bounded round of work.
@@ -233,7 +235,10 @@ impl CorruptionMonitor {
         if core.is_corrupt_at(core.log.segments.start(number)) {
             // A start reads the segment in which its checkpoint begins, and all after it.
             core.log.leave(number);
-            self.wants_checkpoint = true;
+            let segments = &core.log.segments;
+            let in_log = segments.state(number).filter(|_| is_in_log(segments.start(number)));
+            let limit = in_log.map_or(0, |state| segments.start(number + u64::from(state.span)));
+            self.checkpoint_after = self.checkpoint_after.max(Some(limit));
         }
         if !core.corrupt_segments().contains(&number) && !core.is_closed() {
             let file = self.files.path_of(number).display().to_string();

@@ -1,0 +1,237 @@
+//! A log whose newest segment has no frame, and perhaps no file. Such a store opens with or without
+//! its checkpoint, and keeps what is written afterwards.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ferric_engine::io::Io;
+use ferric_engine::io::sim::{Fault, SimIo};
+use ferric_engine::{Durability, Engine, Options, tools};
+
+use crate::common::watch::{checkpoint, merge};
+use crate::common::{await_state, disk, get, put, quiet, simulated, wait};
+
+const SEGMENT: u64 = 64 << 10;
+const BLOCK: u64 = disk::BLOCK as u64;
+/// The shards of the stores that are made here. With the other number, no checkpoint can be loaded.
+const SHARDS: u16 = 3;
+const OTHER_SHARDS: u16 = 5;
+/// Words of a checkpoint's footer; see FORMAT.md.
+const BEGIN: usize = 2;
+const PREVIOUS_END: usize = 5;
+const END: usize = 6;
+
+fn settings(io: &SimIo) -> Options {
+    let durability = Durability::Async { interval: Duration::from_secs(3600) };
+    Options { durability, shards: SHARDS, ..quiet(Arc::new(io.clone())) }
+}
+
+fn open(io: &SimIo, shards: u16) -> Arc<Engine> {
+    Engine::open(Options { shards, ..settings(io) }).expect("it opens")
+}
+
+fn put_durably(engine: &Engine, key: &[u8], value: &[u8]) {
+    assert!(wait(engine, put(engine, key, value).expect("put")));
+}
+
+fn checkpoints(io: &SimIo) -> Vec<PathBuf> {
+    let is_checkpoint = |path: &PathBuf| path.to_string_lossy().contains("/checkpoint-");
+    io.file_names().into_iter().filter(is_checkpoint).collect()
+}
+
+fn edit_footer(io: &SimIo, edit: impl FnOnce(&mut [u64])) {
+    let path = checkpoints(io).pop().expect("a checkpoint");
+    let mut bytes = disk::bytes(io, &path);
+    let (rest, trailer) = bytes.split_last_chunk_mut::<32>().expect("a trailer");
+    let word = |bytes: &[u8]| u64::from_le_bytes(bytes.try_into().expect("eight bytes"));
+    let start = rest.len() - word(&trailer[8..16]) as usize;
+    let footer = &mut rest[start..];
+    let mut words: Vec<u64> = footer.chunks(8).take(END + 1).map(word).collect();
+    edit(&mut words);
+    for (place, word) in footer.chunks_mut(8).zip(words) {
+        place.copy_from_slice(&word.to_le_bytes());
+    }
+    trailer[16..20].copy_from_slice(&crc32c::crc32c(footer).to_le_bytes());
+    let crc = crc32c::crc32c(&trailer[..28]);
+    trailer[28..].copy_from_slice(&crc.to_le_bytes());
+    disk::replace(io, &path, &bytes);
+}
+
+/// A store as release 0.2.0 could leave it: the checkpoint ends in a segment that has no file, and
+/// the segment before that has free space.
+fn ending_without_file() -> SimIo {
+    let io = SimIo::new();
+    let engine = open(&io, SHARDS);
+    put_durably(&engine, b"first", b"frame");
+    put_durably(&engine, b"key", b"small");
+    checkpoint(&engine).expect("checkpoint");
+    let image = io.snapshot();
+    edit_footer(&image, |words| words[END] = SEGMENT + BLOCK);
+    image
+}
+
+/// The same, but the checkpoint also begins there.
+fn beginning_without_file() -> SimIo {
+    let image = ending_without_file();
+    edit_footer(&image, |words| (words[PREVIOUS_END], words[BEGIN]) = (words[BEGIN], words[END]));
+    image
+}
+
+/// Compaction has removed all frames, so only the checkpoint knows the next frame's number.
+fn with_only_an_empty_segment() -> SimIo {
+    let io = SimIo::new();
+    let engine = Engine::open(Options { maintenance: true, ..settings(&io) }).expect("open");
+    put_durably(&engine, b"key", &[1; 100_000]);
+    put_durably(&engine, b"key", b"small");
+    await_state(&engine, |_| disk::segments(&io).iter().any(|it| it.ends_with(segment(2))));
+    await_state(&engine, |_| merge(&engine).is_ok() && disk::frames(&io).is_empty());
+    io.snapshot()
+}
+
+/// The log's last file is a sealed segment, because compaction has removed the one after it. The
+/// older checkpoint begins in that sealed segment.
+fn with_compacted_end() -> SimIo {
+    let io = SimIo::new();
+    let engine = open(&io, SHARDS);
+    put_durably(&engine, b"first", &[1; 50_000]);
+    checkpoint(&engine).expect("checkpoint");
+    put_durably(&engine, b"key", &[1; 100_000]);
+    put_durably(&engine, b"key", b"small");
+    // The log does not continue in a large segment after a restart.
+    let io = io.snapshot();
+    let engine = open(&io, SHARDS);
+    merge(&engine).expect("merge");
+    assert!(matches!(&disk::segments(&io)[..], [only] if only.ends_with(segment(0))));
+    io.snapshot()
+}
+
+fn segment(number: u64) -> String {
+    format!("segment-{number:012x}")
+}
+
+fn assert_intact(io: &SimIo) {
+    let mut tool = tools::Settings::new(Arc::new(io.clone()));
+    let report = tools::check(&settings(io).dir, &mut tool).expect("checked");
+    assert!(report.is_intact(), "{:?}", report.corruptions);
+}
+
+/// Opens the store, writes, crashes and opens it again, each time with and without its checkpoint.
+fn assert_continues(image: &SimIo) {
+    assert_intact(image);
+    for first in [SHARDS, OTHER_SHARDS] {
+        let io = image.snapshot();
+        let engine = open(&io, first);
+        // The second value does not fit in the segment of the first.
+        for len in [10, 60_000] {
+            put_durably(&engine, b"later", &vec![2; len]);
+            assert_intact(&io.snapshot());
+            for second in [SHARDS, OTHER_SHARDS] {
+                let again = open(&io.snapshot(), second);
+                let when = format!("{first} shards, {len} bytes, {second} shards");
+                assert_eq!(get(&again, b"key"), Some(b"small".to_vec()), "{when}");
+                assert_eq!(get(&again, b"later").map(|it| it.len()), Some(len), "{when}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_checkpoint_that_ends_in_a_segment_without_a_file_is_used() {
+    let _simulation = simulated();
+    let image = ending_without_file();
+    assert_eq!(open(&image.snapshot(), SHARDS).stats().recovery, "checkpoint");
+    assert_continues(&image);
+}
+
+#[test]
+fn a_rebuilt_log_continues_in_the_segment_in_which_the_checkpoint_begins() {
+    let _simulation = simulated();
+    assert_continues(&beginning_without_file());
+}
+
+#[test]
+fn a_rebuild_refuses_a_truncated_segment_before_one_without_a_file() {
+    let _simulation = simulated();
+    let image = beginning_without_file();
+    let last = disk::frames(&image).pop().expect("a frame");
+    disk::overwrite(&image, &last.file, last.offset, &[0; disk::BLOCK]);
+    let refusal = Engine::open(Options { shards: OTHER_SHARDS, ..settings(&image) }).err();
+    let refusal = refusal.expect("refused").to_string();
+    assert!(refusal.contains("before the end of the checkpoint"), "{refusal}");
+}
+
+#[test]
+fn a_rebuilt_log_without_frames_continues_with_the_checkpoints_frame_number() {
+    let _simulation = simulated();
+    assert_continues(&with_only_an_empty_segment());
+}
+
+#[test]
+fn a_rebuilt_log_continues_after_the_segments_that_were_compacted() {
+    let _simulation = simulated();
+    assert_continues(&with_compacted_end());
+}
+
+#[test]
+fn a_log_without_checkpoints_continues_after_the_segments_that_were_compacted() {
+    let _simulation = simulated();
+    let image = with_compacted_end();
+    checkpoints(&image).iter().for_each(|path| image.remove(path).expect("removed"));
+    let engine = open(&image, SHARDS);
+    put_durably(&engine, b"later", &[2; 60_000]);
+    let again = open(&image.snapshot(), SHARDS);
+    assert_eq!(get(&again, b"key"), Some(b"small".to_vec()));
+    assert_eq!(get(&again, b"later").map(|it| it.len()), Some(60_000));
+}
+
+#[test]
+fn the_older_checkpoint_is_not_used_once_the_end_of_the_log_is_compacted() {
+    let _simulation = simulated();
+    let image = with_compacted_end();
+    let [_, newest] = &checkpoints(&image)[..] else { panic!("{:?}", image.file_names()) };
+    image.remove(newest).expect("removed");
+    assert_eq!(get(&open(&image, SHARDS), b"key"), Some(b"small".to_vec()));
+}
+
+/// An engine that has left a large segment, and has failed to create the next one's file.
+fn failing_to_create_a_file(io: &SimIo, has_pending_frame: bool) -> Arc<Engine> {
+    // Less than the unused end of the large segment.
+    let options = Options { maintenance: true, max_undurable: 8 << 10, ..settings(io) };
+    let engine = Engine::open(options).expect("open");
+    put(&engine, b"key", &[1; 100_000]).expect("put");
+    checkpoint(&engine).expect("checkpoint");
+    io.on_call(Box::new(|io, number| {
+        if io.faults_fired() == 0 && io.file_names().iter().any(|it| it.ends_with("segment.new")) {
+            io.fail_at(number + 1, Fault::Enospc);
+        }
+    }));
+    put(&engine, b"key", b"small").expect("put");
+    if !has_pending_frame {
+        engine.sync_soon();
+    }
+    await_state(&engine, |_| io.faults_fired() > 0);
+    engine
+}
+
+#[test]
+fn the_durable_position_stays_in_the_last_segment_that_has_a_file() {
+    let _simulation = simulated();
+    let io = SimIo::new();
+    let engine = failing_to_create_a_file(&io, true);
+    checkpoint(&engine).expect("checkpoint");
+    assert_eq!(disk::segments(&io).len(), 1);
+    assert!(engine.durable() <= 2 * SEGMENT, "{}", engine.durable());
+    assert_continues(&io.snapshot());
+}
+
+#[test]
+fn nothing_waits_for_the_file_of_an_empty_segment() {
+    let _simulation = simulated();
+    let io = SimIo::new();
+    let engine = failing_to_create_a_file(&io, false);
+    assert_eq!((engine.undurable(), engine.written()), (0, engine.durable()));
+    checkpoint(&engine).expect("checkpoint");
+    put_durably(&engine, b"later", b"value");
+    assert_eq!(get(&open(&io.snapshot(), SHARDS), b"later"), Some(b"value".to_vec()));
+}
