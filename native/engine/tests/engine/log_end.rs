@@ -1,13 +1,15 @@
 //! A log whose newest segment has no frame, and perhaps no file. Such a store opens with or without
 //! its checkpoint, and keeps what is written afterwards.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use ferric_engine::io::Io;
 use ferric_engine::io::sim::{Fault, SimIo};
 use ferric_engine::{Durability, Engine, Options, tools};
+use ferric_test_support::Receive;
 
 use crate::common::watch::{checkpoint, merge};
 use crate::common::{await_state, disk, get, put, quiet, simulated, wait};
@@ -145,7 +147,7 @@ fn a_checkpoint_that_ends_in_a_segment_without_a_file_is_used() {
 }
 
 #[test]
-fn a_rebuilt_log_continues_in_the_segment_in_which_the_checkpoint_begins() {
+fn a_checkpoint_that_begins_in_a_segment_without_a_file_hides_no_later_write() {
     let _simulation = simulated();
     assert_continues(&beginning_without_file());
 }
@@ -164,7 +166,36 @@ fn a_rebuild_refuses_a_truncated_segment_before_one_without_a_file() {
 #[test]
 fn a_rebuilt_log_without_frames_continues_with_the_checkpoints_frame_number() {
     let _simulation = simulated();
-    assert_continues(&with_only_an_empty_segment());
+    let image = with_only_an_empty_segment();
+    let next_frame = |shards| open(&image.snapshot(), shards).committed().frame;
+    assert_eq!(next_frame(OTHER_SHARDS), next_frame(SHARDS));
+    assert_continues(&image);
+}
+
+#[test]
+fn a_checkpoint_that_becomes_readable_again_hides_no_write() {
+    let _simulation = simulated();
+    for is_disk_full in [false, true] {
+        let io = with_only_an_empty_segment();
+        let flip_trailers = |io: &SimIo| {
+            for path in checkpoints(io) {
+                io.corrupt(&path, disk::bytes(io, &path).len() as u64 - 1, 1).expect("there");
+            }
+        };
+        flip_trailers(&io);
+        io.on_call(Box::new(move |io, number| {
+            let is_listing = io.file_names().iter().any(|it| it.ends_with("SEGMENTS.new"));
+            if is_disk_full && is_listing && io.faults_fired() == 0 {
+                io.fail_at(number, Fault::Enospc);
+            }
+        }));
+        let engine = open(&io, SHARDS);
+        assert_eq!((engine.stats().recovery, io.faults_fired() > 0), ("rebuild", is_disk_full));
+        put_durably(&engine, b"later", b"value");
+        let image = io.snapshot();
+        flip_trailers(&image);
+        assert_eq!(get(&open(&image, SHARDS), b"later"), Some(b"value".to_vec()));
+    }
 }
 
 #[test]
@@ -183,6 +214,20 @@ fn a_log_without_checkpoints_continues_after_the_segments_that_were_compacted() 
     let again = open(&image.snapshot(), SHARDS);
     assert_eq!(get(&again, b"key"), Some(b"small".to_vec()));
     assert_eq!(get(&again, b"later").map(|it| it.len()), Some(60_000));
+}
+
+#[test]
+fn a_backup_of_a_log_whose_end_is_compacted_opens_without_its_checkpoint() {
+    let _simulation = simulated();
+    let io = with_compacted_end();
+    let engine = open(&io, SHARDS);
+    let (sender, done) = channel();
+    let callback = Box::new(move |outcome| drop(sender.send(outcome)));
+    engine.backup(Path::new("/backup"), Vec::new(), callback);
+    done.receive("the backup").expect("a backup");
+    let options = Options { dir: "/backup".into(), shards: OTHER_SHARDS, ..settings(&io) };
+    let restored = Engine::open(options).expect("it opens");
+    assert_eq!(get(&restored, b"key"), Some(b"small".to_vec()));
 }
 
 #[test]

@@ -52,7 +52,7 @@ impl Chain {
 
     /// Takes the last frame's number and term from `mark`, if compaction has removed that frame.
     pub(crate) fn number_from(&mut self, mark: &Mark) {
-        if self.number.is_none() {
+        if self.number.is_none_or(|number| number < mark.number - 1) {
             (self.number, self.term) = (Some(mark.number - 1), mark.term);
         }
     }

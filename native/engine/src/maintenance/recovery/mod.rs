@@ -121,6 +121,8 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
         let recorded =
             completeness::record(&files, &inventory, &manifest, (stored_format, is_backup));
         recorded.map_err(OpenError::io("record the extent of", &files.dir))?;
+        let discarded = log_end::discard_rejected(&files, &inventory, index.used.id);
+        discarded.map_err(OpenError::io("discard a checkpoint in", &files.dir))?;
     }
     inventory.remove_leftovers(&files)?;
     files.adopt_reserve().map_err(OpenError::io("list the reserve files in", &files.dir))?;
