@@ -67,8 +67,11 @@ pub struct Disk {
 impl Disk {
     pub fn new() -> Disk {
         // Markers hold the birth time of files, which must be the same when a seed is repeated.
-        static EMPTY: LazyLock<SimIo> = LazyLock::new(SimIo::new);
-        Disk::of(EMPTY.snapshot())
+        // Seeds run in parallel. A real lock keeps them from meeting at the disk's simulated one,
+        // which a simulation would take for a deadlock.
+        static EMPTY: LazyLock<std::sync::Mutex<SimIo>> = LazyLock::new(|| SimIo::new().into());
+        let io = EMPTY.lock().expect("not poisoned").snapshot();
+        Disk::of(io)
     }
 
     fn of(io: SimIo) -> Disk {
