@@ -7,5 +7,7 @@ pub mod io;
 pub(crate) mod log_once;
 pub(crate) mod platform;
 pub(crate) mod prefetch;
+pub(crate) mod probe;
 pub(crate) mod sync;
+pub(crate) mod tuning;
 pub(crate) mod zeroed;

@@ -13,6 +13,7 @@ use memmap2::MmapMut;
 use crate::Lsn;
 use crate::base::io::{File, Io, OpenFiles, OpenMode, is_full, write_in_chunks};
 use crate::base::platform::{Os, Platform};
+use crate::base::tuning::Tuning;
 use crate::format::address::{MERGED, Region, position, region};
 use crate::format::names::{
     CHECKPOINT_PREFIX, LIST, MERGED_PREFIX, NEW_CACHE, NEW_CHECKPOINT, NEW_LIST, NEW_MERGED,
@@ -83,6 +84,7 @@ pub(crate) struct Files {
     pub dir: PathBuf,
     pub log_id: u64,
     pub shift: u32,
+    pub tuning: Tuning,
     /// Where remote segments are.
     pub cloud: Option<Arc<dyn RemoteStorage>>,
     /// Segments that are not written to any more.
@@ -123,6 +125,7 @@ impl Files {
             dir,
             log_id,
             shift,
+            tuning: Tuning::default(),
             cloud: None,
             open,
             spare,

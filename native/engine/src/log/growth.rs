@@ -17,13 +17,8 @@ use super::Files;
 use crate::base::io::{File, is_full};
 use crate::format::record::frame::BLOCK;
 
-/// The length with which a small store's segment file begins.
-const INITIAL_BYTES: u64 = 4 << 20;
 /// After the disk had no space for a longer file, this much is logged before the next attempt.
 const RETRY_BYTES: u64 = 256 << 10;
-/// Zeros are written this far ahead, once so many small frames in a row have lacked them.
-const FILL_BYTES: u64 = 1 << 20;
-const FRAMES_BEFORE_FILL: u32 = 16;
 const MAX_SMALL_FRAME_BYTES: u64 = 32 << 10;
 
 /// What the open segment's file lacks. Only the holder of the committer changes it.
@@ -70,13 +65,18 @@ impl Files {
         let size = 1 << self.shift;
         let previous_bytes = previous_end.saturating_sub(1) % size;
         let is_small = span == 1 && previous_bytes < size / 4 && self.held_bytes() == 0;
-        if is_small { INITIAL_BYTES.min(size) } else { u64::from(span) << self.shift }
+        if is_small {
+            self.tuning.initial_file_bytes.min(size)
+        } else {
+            u64::from(span) << self.shift
+        }
     }
 
     /// Whether segment files of `stored_bytes` are a small store's, whose open one is still short
     /// or not made yet.
     pub(crate) fn is_small(&self, stored_bytes: u64) -> bool {
-        self.growth.missing_bytes() > 0 || stored_bytes == 0 && INITIAL_BYTES < 1 << self.shift
+        self.growth.missing_bytes() > 0
+            || stored_bytes == 0 && self.tuning.initial_file_bytes < 1 << self.shift
     }
 
     /// Writes zeros behind the frame that is about to be written at these offsets, if that pays.
@@ -84,13 +84,14 @@ impl Files {
         let mut fill = self.growth.fill.lock();
         let Some(fill) = fill.as_mut().filter(|fill| frame.end > fill.end) else { return Ok(()) };
         let is_small = frame.end - frame.start <= MAX_SMALL_FRAME_BYTES;
-        fill.frames = if is_small { (fill.frames + 1).min(FRAMES_BEFORE_FILL) } else { 0 };
-        if fill.frames < FRAMES_BEFORE_FILL {
+        fill.frames =
+            if is_small { (fill.frames + 1).min(self.tuning.frames_before_fill) } else { 0 };
+        if fill.frames < self.tuning.frames_before_fill {
             return Ok(());
         }
         let start = frame.end.next_multiple_of(BLOCK);
         // Noted first, so that a frame that is retried on a full disk does not try again.
-        fill.end = start + FILL_BYTES;
+        fill.end = start + self.tuning.fill_bytes;
         let len = fill.end.min(file.len()?).saturating_sub(start);
         if len == 0 || self.io.volume(&self.dir).is_ok_and(|volume| volume.copy_on_write) {
             return Ok(());
@@ -107,7 +108,8 @@ impl Files {
             return Ok(());
         }
         let segment_bytes = u64::from(span) << self.shift;
-        let len = (2 * end).next_power_of_two().max(INITIAL_BYTES).min(segment_bytes);
+        let len =
+            (2 * end).next_power_of_two().max(self.tuning.initial_file_bytes).min(segment_bytes);
         let allocation = self.allocated_end.lock();
         let allocated = file.allocate(len);
         let file_bytes = file.len()?;

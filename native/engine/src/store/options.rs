@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::base::clock::{Clock, SystemClock};
 use crate::base::io::Io;
+use crate::base::tuning::Tuning;
 use crate::format::error::OpenError;
 use crate::format::record::compressed::Compression;
 use crate::format::record::manifest::Identity;
@@ -101,6 +102,8 @@ pub struct Options {
     pub is_read_only: bool,
     /// The bucket for segments beyond a local limit. A store with remote segments needs it.
     pub cloud: Option<Arc<dyn RemoteStorage>>,
+    /// Internal thresholds.
+    pub tuning: Tuning,
     /// The file system.
     pub io: Arc<dyn Io>,
     /// The source of time.
@@ -147,6 +150,7 @@ impl Options {
             replayable: false,
             is_read_only: false,
             cloud: None,
+            tuning: Tuning::default(),
             io,
             clock: Arc::new(SystemClock),
             cancelled: Arc::default(),

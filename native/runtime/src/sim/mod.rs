@@ -10,6 +10,7 @@
 //! Epoch reclamation is global, so runs repeat exactly only if no other test shares the process,
 //! as under cargo-nextest.
 
+pub mod probe;
 mod scheduler;
 pub(crate) mod task;
 #[cfg(test)]

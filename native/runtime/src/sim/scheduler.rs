@@ -8,6 +8,8 @@ use std::time::Duration;
 use fastrand::Rng;
 use parking_lot::Condvar;
 
+use super::probe::Probes;
+
 /// The thread that [`run`](super::run) starts.
 pub(super) const FIRST: usize = 0;
 
@@ -50,6 +52,7 @@ pub(super) struct Scheduler {
     pub rng: Rng,
     /// Describes a deadlock, for the first thread to fail with.
     pub deadlock: Option<String>,
+    pub probes: Probes,
     next_id: usize,
 }
 
@@ -63,6 +66,7 @@ impl Scheduler {
             digest: DefaultHasher::new(),
             rng: Rng::with_seed(seed),
             deadlock: None,
+            probes: Probes::default(),
             next_id: FIRST,
         }
     }

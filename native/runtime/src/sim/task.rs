@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 
+use super::probe::Probes;
 pub(crate) use super::scheduler::Event;
 use super::scheduler::{FIRST, Scheduler};
 
@@ -210,6 +211,10 @@ impl Task {
 
     pub(super) fn record(&self, observation: impl Hash) {
         observation.hash(&mut self.scheduler.lock().digest);
+    }
+
+    pub(super) fn with_probes<T>(&self, action: impl FnOnce(&mut Probes) -> T) -> T {
+        action(&mut self.scheduler.lock().probes)
     }
 
     pub(super) fn digest(&self) -> u64 {

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use crossbeam_epoch::{self as epoch, Guard};
 
 use super::scanned_record::{Decision, Found};
+use crate::base::probe::broken;
 use crate::format::address::ChainLocation;
 use crate::format::meta::End;
 use crate::format::record::{Header, Kind};
@@ -328,7 +329,7 @@ impl<'c> RecordFilter<'c> {
 
     /// Whether a tombstone with this sequence number hides no older record.
     pub(super) fn is_droppable(&self, sequence: u64) -> bool {
-        sequence <= self.pinned_from
+        sequence <= self.pinned_from || broken!("tombstones are dropped early")
     }
 
     fn presence(&self, space: Option<&Space>, hash: u32, key: &[u8], guard: &Guard) -> Presence {

@@ -3,16 +3,13 @@
 use std::slice;
 
 use super::Worker;
+use crate::base::probe::mark;
 
 /// The segment's size divided by this must be used, so that small stores keep their one file.
 const MIN_USED_DIVISOR: u64 = 4;
-/// The garbage must take this many bytes, and the segment's used bytes divided by this. Compaction
-/// would not select a segment with less.
-const MIN_GARBAGE_BYTES: u64 = 2 << 20;
+/// The garbage must take the segment's used bytes divided by this. Compaction would not select a
+/// segment with less.
 const MIN_GARBAGE_DIVISOR: u64 = 8;
-/// Minimum time between two segments that are sealed early. Each costs a new file, which may be
-/// filled with zeros.
-const EARLY_SEAL_INTERVAL_MS: u64 = 300_000;
 
 impl Worker {
     /// Starts a new segment if the open one has much garbage, so that it can be compacted. False
@@ -20,7 +17,7 @@ impl Worker {
     pub(super) fn seal_idle_garbage(&mut self) -> bool {
         let core = &*self.shared.core;
         let (now_ms, (number, _, used)) = (core.time.local_ms(), core.log.open_segment());
-        if now_ms.abs_diff(self.early_seal_ms) < EARLY_SEAL_INTERVAL_MS
+        if now_ms.abs_diff(self.early_seal_ms) < core.tuning.early_seal_interval_ms
             || used < core.log.segments.size() / MIN_USED_DIVISOR
         {
             return false;
@@ -32,9 +29,10 @@ impl Worker {
         // Without plain records the segment is not in memory, and chains would need new bases.
         let is_worth_it = live.bytes > 0
             && !share.has_chains()
-            && garbage >= MIN_GARBAGE_BYTES.max(used / MIN_GARBAGE_DIVISOR);
+            && garbage >= core.tuning.early_seal_garbage_bytes.max(used / MIN_GARBAGE_DIVISOR);
         let is_sealed = is_worth_it && core.log.leave(number);
         if is_sealed {
+            mark!("idle segment sealed");
             self.early_seal_ms = now_ms;
         }
         is_sealed

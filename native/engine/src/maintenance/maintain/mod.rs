@@ -42,11 +42,6 @@ const TIGHT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const BACKOFF: Backoff = Backoff { min: Duration::from_secs(1), max: Duration::from_secs(60) };
 /// Approximate time limit for sealing segments while the store closes.
 const CLOSE_SEAL_TIMEOUT: Duration = Duration::from_secs(2);
-/// A closing store takes a checkpoint if this many bytes have been logged, even without a record.
-const MAX_EMPTY_FRAME_BYTES: u64 = 1 << 20;
-/// A store that has given up its checkpoints for space takes one once compaction has been idle this
-/// long.
-const CHECKPOINT_IDLE_DELAY: Duration = Duration::from_secs(10);
 /// Bytes of a checkpoint per index entry, per index table, and per segment.
 const CHECKPOINT_ENTRY: u64 = 16;
 const CHECKPOINT_TABLE: u64 = 32;
@@ -538,12 +533,10 @@ impl Worker {
         let replay = logged.max(records * RECORD_REPLAY_BYTES);
         let ratio = if self.idle_ms() >= PAUSE_MS { 1 } else { BUSY_REPLAY_RATIO };
         let waiting = self.compactor.retired_bytes();
+        let idle_delay = Duration::from_millis(core.tuning.checkpoint_idle_delay_ms);
         self.urgent
             || logged > self.checkpoint_bytes && replay > ratio * self.checkpoint_size()
-            || self
-                .reclaim
-                .without_checkpoint
-                .is_some_and(|at| time::since(at) > CHECKPOINT_IDLE_DELAY)
+            || self.reclaim.without_checkpoint.is_some_and(|at| time::since(at) > idle_delay)
             || waiting > self.checkpoint_bytes / 4
                 && waiting > 4 * core.log.segments.size()
                 && waiting > 2 * self.checkpoint_size()
@@ -556,7 +549,7 @@ impl Worker {
         let log = &self.shared.core.log;
         let logged = log.written().saturating_sub(self.last.begin);
         log.sequence() != self.last.sequence
-            || self.last.sequence > 0 && logged > MAX_EMPTY_FRAME_BYTES
+            || self.last.sequence > 0 && logged > self.shared.core.tuning.max_empty_frame_bytes
             || !self.compactor.retired().is_empty()
             || self.reclaim.without_checkpoint.is_some()
     }

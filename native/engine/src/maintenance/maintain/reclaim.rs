@@ -19,13 +19,6 @@ use crate::maintenance::compaction::{CompactionError, Effort, Goal, Plan, Planne
 use crate::store::disk_budget::{Budget, DEFAULT_GARBAGE_PERMILLE};
 use crate::store::seal::seal_corrupt;
 
-/// With less slack than this, compaction does not wait for more garbage: a fast writer would fill
-/// the disk in that time.
-const SLACK_TO_WAIT: u64 = 8 << 30;
-/// A store whose log has not grown for this long is idle.
-const IDLE_MS: u64 = 2000;
-/// After this long without a write, compaction takes the garbage that it has spared.
-const SPARING_MS: u64 = 300_000;
 /// Some file systems show the space of removed files late. Nothing is refused for this long.
 const LATE_SPACE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The poll interval while writers wait for work that is in progress.
@@ -141,7 +134,7 @@ impl Worker {
     }
 
     fn is_idle(&self) -> bool {
-        self.idle_ms() >= IDLE_MS
+        self.idle_ms() >= self.shared.core.tuning.idle_ms
     }
 
     fn step(&mut self, budget: &Budget) -> Progress {
@@ -172,15 +165,18 @@ impl Worker {
             // The log has moved on, but the store is still idle.
             self.reclaim.end.0 = self.shared.core.log.position();
         }
+        let tuning = self.shared.core.tuning;
         // Copying competes for the disk with the reads of data that is not in memory.
         let may_spare = !all_fits
-            && self.idle_ms() < SPARING_MS
-            && budget.affords(SLACK_TO_WAIT.max(budget.measured.stored));
+            && self.idle_ms() < tuning.sparing_ms
+            && budget.affords(tuning.slack_to_wait_bytes.max(budget.measured.stored));
         let effort = match budget.blocked() {
             _ if !budget.is_tight() && demand.is_over_limit => Effort::Normal,
             _ if !budget.is_tight() && frees_memory => Effort::Idle,
             _ if !budget.is_tight() && may_spare => Effort::Sparing,
-            _ if !budget.is_tight() && budget.affords(SLACK_TO_WAIT) => Effort::Patient,
+            _ if !budget.is_tight() && budget.affords(tuning.slack_to_wait_bytes) => {
+                Effort::Patient
+            }
             _ if !budget.is_tight() => Effort::Normal,
             blocked => Effort::Tight {
                 min_garbage: budget.min_garbage(),

@@ -203,6 +203,7 @@ impl Found {
 fn open_files(options: &Options, manifest: &Manifest) -> Result<Files, OpenError> {
     let (io, dir) = (Arc::clone(&options.io), options.dir.clone());
     let mut files = Files::new(io, dir, manifest.log_id, manifest.shift);
+    files.tuning = options.tuning;
     files.cloud.clone_from(&options.cloud);
     files.remove_leftovers().map_err(OpenError::io("clean up in", &options.dir))?;
     Ok(files)

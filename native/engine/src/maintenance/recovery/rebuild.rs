@@ -23,8 +23,6 @@ use crate::store::options::Options;
 
 /// Bytes of memory per key, including the hash table's unused capacity.
 const BYTES_PER_KEY: usize = 112;
-/// Fewer keys than this always take a single pass.
-const MIN_KEYS: usize = 1 << 10;
 
 /// The index and the log's end.
 pub(crate) struct Rebuilt {
@@ -116,7 +114,7 @@ impl Rebuild<'_> {
     /// at which the remaining keys begin.
     fn pass(&mut self, from: u64) -> Result<Option<u64>, OpenError> {
         let memory = (self.options.rebuild_memory as u64).min(self.options.max_memory / 2);
-        let limit = (memory as usize / BYTES_PER_KEY).max(MIN_KEYS);
+        let limit = (memory as usize / BYTES_PER_KEY).max(self.options.tuning.min_rebuild_keys);
         let to = from.saturating_add(self.width);
         let mut pass = Pass { from, to, limit, newest: HashMap::default() };
         let inventory = self.inventory;

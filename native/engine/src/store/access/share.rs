@@ -19,10 +19,6 @@ use crate::keyspace::object::Object;
 use crate::log::Write;
 use crate::store::objects::SMALL_IMAGE;
 
-/// Shortest value that is shared if it is not an object, such as a string. Writing a shorter one
-/// again takes about a millisecond, and the next read need not wait for an object.
-const MIN_SHARED_BYTES: u64 = 1 << 20;
-
 /// Whether the source key is deleted or kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
@@ -120,7 +116,9 @@ impl Locked<'_, '_> {
                 let lasts = becomes == Source::Deleted
                     || !is_in_log(address)
                     || address < core.log.submitted();
-                if !lasts || len <= if is_object { SMALL_IMAGE } else { MIN_SHARED_BYTES } {
+                if !lasts
+                    || len <= if is_object { SMALL_IMAGE } else { core.tuning.min_shared_bytes }
+                {
                     return None;
                 }
                 let origin = core.origin(found.slot, &self.access.guard);

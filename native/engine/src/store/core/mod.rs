@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crossbeam_epoch::Guard;
 
+use crate::base::tuning::Tuning;
 use crate::format::address::{CACHE, CHAIN, ChainLocation, Region, region};
 use crate::format::record::in_memory::RecordRef;
 use crate::format::record::manifest::Manifest;
@@ -58,6 +59,7 @@ pub(crate) struct Core {
     pub collections: Collections,
     pub expiry: Expiry,
     pub health: Health,
+    pub tuning: Tuning,
     is_closed: AtomicBool,
 }
 
@@ -82,6 +84,7 @@ impl Core {
             collections: Collections::new(options, heap),
             expiry: Expiry::new(options),
             health: Health::default(),
+            tuning: options.tuning,
             is_closed: AtomicBool::new(false),
         }
     }

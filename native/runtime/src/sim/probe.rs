@@ -1,0 +1,50 @@
+//! Lets a simulation see which branches it has reached, and switch on deliberate faults.
+//!
+//! The state belongs to one simulation, so tests that share a process do not affect each other.
+//! Without the feature `simulation`, [`mark`] and [`is_broken`] compile to nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::task;
+
+/// How often each mark has been passed.
+pub type Marks = BTreeMap<&'static str, u64>;
+
+#[derive(Default)]
+pub(super) struct Probes {
+    marks: Marks,
+    faults: BTreeSet<&'static str>,
+}
+
+/// Counts a branch. Does nothing outside of a simulation.
+#[inline(always)]
+pub fn mark(name: &'static str) {
+    if let Some(task) = task::current() {
+        task.with_probes(|probes| *probes.marks.entry(name).or_default() += 1);
+    }
+}
+
+/// Whether the running simulation has switched this fault on.
+#[inline(always)]
+pub fn is_broken(name: &'static str) -> bool {
+    task::current().is_some_and(|task| task.with_probes(|probes| probes.faults.contains(name)))
+}
+
+/// Switches a fault on or off for all threads of the simulation.
+///
+/// # Panics
+/// Outside of a simulation.
+pub fn set_broken(name: &'static str, is_broken: bool) {
+    task::current().expect("a simulation is running").with_probes(|probes| {
+        if is_broken { probes.faults.insert(name) } else { probes.faults.remove(name) }
+    });
+}
+
+/// The marks that have been passed since the last call.
+///
+/// # Panics
+/// Outside of a simulation.
+pub fn take_marks() -> Marks {
+    let task = task::current().expect("a simulation is running");
+    task.with_probes(|probes| std::mem::take(&mut probes.marks))
+}
