@@ -1,10 +1,17 @@
-//! Starts the scrub, and reports what it has found.
+//! Starts the scrub, reports what it has found, and checks the invariants of higher layers.
 
 use crate::engine::Engine;
 use crate::format::error::Corruption;
 use crate::store::corruption::ScrubStatus;
 
 impl Engine {
+    /// Returns `holds`. If it is false, the description is logged and becomes
+    /// [`Engine::failure`]: writes are refused until the store is reopened, and reads continue.
+    #[inline]
+    pub fn check_invariant(&self, holds: bool, describe: impl FnOnce() -> String) -> bool {
+        self.core().log.check_invariant(holds, describe)
+    }
+
     /// The store's corrupt files, each with one corrupt location. Empty if none is known. Takes no
     /// shard lock and does no I/O.
     ///

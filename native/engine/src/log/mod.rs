@@ -18,6 +18,7 @@ pub(crate) mod extent;
 pub(crate) mod files;
 mod follow;
 mod growth;
+mod invariant;
 mod pacing;
 mod prefault;
 mod publish;
