@@ -18,6 +18,7 @@ pub(crate) fn verify(report: &mut CheckReport) {
         let text = fs::read(file).map_err(|error| error.to_string());
         if let Err(why) = text.and_then(|text| starts(known, file, &text)) {
             let what = format!("the server cannot start with this file: {}", why.trim_end());
+            report.refusal.get_or_insert_with(|| format!("{}: {what}", file.display()));
             let (file, impact) = (file.clone(), Impact::Store);
             report.corruptions.push(CorruptRange { file, offset: 0, len: 0, what, impact });
         }

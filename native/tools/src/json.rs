@@ -57,6 +57,7 @@ fn findings(report: &CheckReport) -> Value {
     let loss = &report.loss;
     json!({
         "intact": report.is_intact(),
+        "refusal": report.refusal,
         "damages": report.corruptions.iter().map(damage).collect::<Value>(),
         "more_damages": report.more_corruptions,
         "notes": report.notes,

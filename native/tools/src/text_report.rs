@@ -24,6 +24,7 @@ pub(crate) fn check(report: &CheckReport) -> String {
         None => row(&mut out, "keys", "not counted"),
     }
     row(&mut out, "last closed", closed(report.clean_close));
+    row(&mut out, "starts", if report.refusal.is_none() { "yes" } else { "no" });
     let found = report.corruptions.len() as u64 + report.more_corruptions;
     match found {
         0 => line(&mut out, "intact"),

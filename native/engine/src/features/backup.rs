@@ -32,6 +32,7 @@ use crate::log::extent::{EXTENT_FILE, Extent, flag_as_backup};
 use crate::log::remote_file::RemoteFile;
 use crate::log::remote_view::{RemoteSegments, remains_of, whole_file};
 use crate::log::{Files, SegmentState};
+use crate::maintenance::recovery::validate;
 use crate::store::capture::Capture;
 use crate::store::core::Core;
 
@@ -62,6 +63,8 @@ pub struct BackupSummary {
     pub damaged_keys: u64,
     /// Files that are known to be corrupt, in the backup as in the store.
     pub corrupt_files: u64,
+    /// Why a start refuses the backup, which then has to be salvaged.
+    pub refusal: Option<Corruption>,
     /// Segments of which the backup has only stubs. Empty, except for
     /// [`crate::Engine::backup_committed`].
     pub remote: RemoteSegments,
@@ -71,7 +74,10 @@ pub struct BackupSummary {
 
 impl BackupSummary {
     fn has_corruption(&self) -> bool {
-        self.damaged_keys > 0 || self.corrupt_files > 0 || self.unreadable_bytes > 0
+        self.damaged_keys > 0
+            || self.corrupt_files > 0
+            || self.unreadable_bytes > 0
+            || self.refusal.is_some()
     }
 }
 
@@ -89,6 +95,9 @@ impl Display for BackupSummary {
         }
         if self.corrupt_files > 0 {
             write!(out, "; {} of the store's files are corrupt", self.corrupt_files)?;
+        }
+        if let Some(refusal) = &self.refusal {
+            write!(out, "; it starts only after `ferricstore salvage`, because of {refusal}")?;
         }
         Ok(())
     }
@@ -224,7 +233,20 @@ impl Backup {
         io.rename(&unfinished, &manifest).map_err(failed)?;
         self.names.push(manifest);
         self.names.retain(|name| *name != unfinished);
-        self.files.sync_dir(&self.path).map_err(failed)
+        self.files.sync_dir(&self.path).map_err(failed)?;
+        if self.links_remote || self.is_temporary { Ok(()) } else { self.validate() }
+    }
+
+    /// Reads the backup as a start does. One that would be refused is kept, since it has the
+    /// store's corruption and may be the last chance to copy the rest.
+    fn validate(&mut self) -> Result<(), String> {
+        let verdict = validate(&self.files.io, &self.path, false);
+        let verdict = verdict.map_err(|error| format!("verifying the backup: {error}"))?;
+        if let Some(refusal) = &verdict.refusal {
+            self.core.report(&self.files, refusal.clone());
+        }
+        self.summary.refusal = verdict.refusal;
+        Ok(())
     }
 
     /// Where the durable frames end.
@@ -263,17 +285,11 @@ impl Backup {
         let capture = Capture::begin(&core, &files)?;
         let mut copies = Vec::new();
         let mut segments = capture.segments();
-        let last_in_log =
-            segments.iter().map(|it| it.number).filter(|it| self.is_in_log(*it)).max();
         // Read after the list: all log segments but the last are complete, and the durable part of
         // the last is no older than the list.
         let position = core.log.durable();
         self.summary.position = position;
-        let first_copied = if core.log.is_shared() {
-            self.keep_committed(&mut segments, position)
-        } else {
-            last_in_log
-        };
+        let first_copied = self.keep_committed(&mut segments, position);
         for state in &segments {
             let Some(file) = core.log.segments.file(state.number) else { continue };
             let from = files.path_of(state.number);
@@ -312,9 +328,9 @@ impl Backup {
         Ok(copies)
     }
 
-    /// Leaves out the segments of a replicated log that begin behind the commit `position`, and
-    /// returns the first one that must be copied: a new leader may overwrite all that follows the
-    /// last committed frame, in that frame's segment too.
+    /// Leaves out the log's segments that begin behind the durable `position`, and returns the first
+    /// one that must be copied: that of the last durable frame. A start or a new leader may
+    /// continue right after that frame.
     fn keep_committed(&self, segments: &mut Vec<SegmentState>, position: Lsn) -> Option<u64> {
         let start = |number: u64| self.core.log.segments.start(number);
         segments.retain(|state| !self.is_in_log(state.number) || start(state.number) < position);

@@ -8,6 +8,7 @@ use crate::base::io::File;
 use crate::format::address::ALIGN;
 use crate::format::record::compressed::decompress;
 use crate::format::record::delta::{Base, DeltaHead};
+use crate::format::record::expiry_mark;
 use crate::format::record::frame::{BLOCK, Body, FLAG_CLOSE, Frame, HEADER as FRAME_HEADER, Term};
 use crate::format::record::hint::Frames;
 use crate::format::record::segment_header::LEN as HEADER_LEN;
@@ -47,6 +48,8 @@ pub(crate) struct IntactRecord {
     pub hash: u128,
     /// The value of a table of key spaces.
     pub table: Option<Vec<u8>>,
+    /// The time of an expiry mark.
+    pub mark_ms: Option<u64>,
 }
 
 fn begin_hash(seed: u64, space: u32) -> Xxh3 {
@@ -230,7 +233,12 @@ impl<'f> Reader<'f> {
             crc = crc32c::crc32c_append(crc, chunk);
         })?;
         let checksum = u32_at(&head, 0);
-        let mut seen = IntactRecord { header, checksum, hash: hash.digest128(), table: None };
+        let mut seen =
+            IntactRecord { header, checksum, hash: hash.digest128(), table: None, mark_ms: None };
+        if expiry_mark::may_be_mark(&header) {
+            let key: [u8; expiry_mark::KEY_BYTES] = self.window.array(offset + HEADER as u64)?;
+            seen.mark_ms = expiry_mark::time_of(&header, &key);
+        }
         if depth != Depth::Key {
             self.verify_value(offset, &mut seen, crc, depth)?;
         }

@@ -16,6 +16,7 @@ use super::wakeup::SyncDelay;
 use super::{Files, Log, Mark, Memory};
 use crate::base::clock::Clock;
 use crate::base::io::{File, Submission, is_full, lacks_descriptors};
+use crate::base::probe::broken;
 use crate::format::error::{Failure, WriteError};
 use crate::format::record::frame::{self, BLOCK, Frame, Term};
 use crate::format::record::manifest::Manifest;
@@ -138,7 +139,7 @@ impl Durable {
 impl Log {
     fn has_work(&self) -> bool {
         let tail = self.lock_tail();
-        let is_due = tail.has_records() || !tail.sealed.is_empty() || tail.wants_file;
+        let is_due = tail.has_records() || !tail.sealed.is_empty() || tail.wants_opening;
         is_due || self.has_unwritten_frames.load(Ordering::SeqCst)
     }
 
@@ -165,20 +166,22 @@ impl Log {
         }
     }
 
-    /// Takes all ready frames, including the open one. Also returns the location of the next frame
-    /// if its segment needs a file now.
+    /// Takes all ready frames, including the open one. Also returns the opening frame that is
+    /// to be tried after them.
     fn take_frames(&self) -> (Vec<SealedFrame>, Option<SealedFrame>) {
         let mut tail = self.hold();
-        let mut frames: Vec<SealedFrame> = tail.sealed.drain(..).collect();
-        frames.extend(tail.seal());
-        tail.making_file = std::mem::take(&mut tail.wants_file);
-        let next = tail.making_file.then(|| tail.open_frame());
+        tail.end_frame();
+        // An opening frame is queued although it was being written, if a write followed meanwhile.
+        let is_due = |frame: &SealedFrame| !frame.is_empty() || frame.start >= self.durable();
+        let frames = tail.sealed.drain(..).filter(is_due).collect();
+        let is_wanted = std::mem::take(&mut tail.wants_opening);
+        let opening = tail.opening.filter(|_| is_wanted);
         let position = tail.frame_start;
         drop(tail);
         // Without the lock: copying a large value takes long.
         self.reservation.wait_for_writers(position);
         self.submitted.store(position, Ordering::Release);
-        (frames, next)
+        (frames, opening)
     }
 }
 
@@ -206,76 +209,63 @@ impl Committer {
         self.current = None;
     }
 
-    fn commit_all(&mut self, submission: Submission) -> Result<()> {
-        let (frames, next) = self.log.take_frames();
+    pub(super) fn commit_all(&mut self, submission: Submission) -> Result<()> {
+        let (frames, opening) = self.log.take_frames();
         self.waiting.extend(frames);
         let submission = if self.waiting.len() == 1 { submission } else { Submission::Queued };
         while let Some(sealed) = self.waiting.front().copied() {
-            if self.log.is_shared() {
-                self.log.pacing.sealed(sealed.end);
-            }
-            let Some((len, records)) = self.write_or_wait(&sealed, submission)? else { break };
-            if self.log.is_shared() {
-                self.log.pacing.written(sealed.end);
+            if let Err(error) = self.commit(&sealed, submission) {
+                return self.wait_or_fail(&sealed, error);
             }
             self.waiting.pop_front();
-            let record_bytes = sealed.end - sealed.start - frame::HEADER;
-            self.log.count_frame(len, records, record_bytes);
-            // Not up to the next frame: that may be in a segment without a file, and then recovery
-            // or another store may continue in this one.
-            self.publish(Durable::behind(&sealed), self.number + 1);
         }
-        if let Some(next) = next {
-            let is_ready = self.waiting.is_empty() && self.prepare(&next)?;
-            self.log.file_made();
-            if is_ready {
-                self.publish(Durable::before(&next), self.number + 1);
-            }
+        let Some(opening) = opening else { return Ok(()) };
+        if broken!("the durable position enters a segment without a file") {
+            self.publish(Durable::before(&opening), self.number + 1);
         }
+        self.try_opening(&opening)
+    }
+
+    /// Writes a frame and publishes its end.
+    pub(super) fn commit(&mut self, sealed: &SealedFrame, submission: Submission) -> Result<()> {
+        if self.log.is_shared() {
+            self.log.pacing.sealed(sealed.end);
+        }
+        let file = self.file_of(sealed)?;
+        if sealed.is_empty() && broken!("no opening frame") {
+            self.publish(Durable::before(sealed), self.number + 1);
+            return Ok(());
+        }
+        let base = self.log.segments.start(sealed.segment);
+        self.files.fill_ahead(&*file, sealed.start - base..sealed.end - base)?;
+        let (len, records) = self.write_frame(&*file, sealed, FrameKind::Records, submission)?;
+        if self.log.admission.is_stuck() {
+            self.log.admission.set_stuck(false);
+        }
+        if self.log.is_shared() {
+            self.log.pacing.written(sealed.end);
+        }
+        self.log.count_frame(len, records, sealed.end - sealed.start - frame::HEADER);
+        // Not up to the next frame: that may be in a segment without a file, and then recovery or
+        // another store may continue in this one.
+        self.publish(Durable::behind(sealed), self.number + 1);
         Ok(())
     }
 
-    /// Creates a segment's file before it has a frame; false if that has to wait for the first
-    /// frame.
-    fn prepare(&mut self, next: &SealedFrame) -> Result<bool> {
-        match self.file_of(next) {
-            Err(error) if is_full(&error) || lacks_descriptors(&error) => Ok(false),
-            made => made.map(|_| true),
-        }
-    }
-
-    /// Writes a frame; `None` if it must be retried for lack of space, or of a descriptor for its
-    /// segment's file. A frame that did not fit is rewritten whole, and everything before it is
+    /// Returns the error of a frame, unless the frame can wait for space, or for a descriptor for
+    /// its segment's file. A frame that did not fit is rewritten whole, and everything before it is
     /// durable. So it does not matter which of its bytes reached the disk, or which the kernel
     /// considers written.
-    fn write_or_wait(
-        &mut self,
-        sealed: &SealedFrame,
-        submission: Submission,
-    ) -> Result<Option<(u64, u32)>> {
-        let written = self.file_of(sealed).and_then(|file| {
-            let base = self.log.segments.start(sealed.segment);
-            self.files.fill_ahead(&*file, sealed.start - base..sealed.end - base)?;
-            self.write_frame(&*file, sealed, FrameKind::Records, submission)
-        });
-        match written {
-            Ok(written) => {
-                if self.log.admission.is_stuck() {
-                    self.log.admission.set_stuck(false);
-                }
-                Ok(Some(written))
-            }
-            Err(error) if is_full(&error) => {
-                self.files.note_refusal(&error, sealed.end - sealed.start);
-                self.log.admission.set_stuck(true);
-                // A copy-on-write file system may need new blocks for a file that has its space.
-                // If the file cannot be removed, the next try fails like this one.
-                drop(self.files.shrink_reserve(1));
-                Ok(None)
-            }
-            Err(error) if lacks_descriptors(&error) => Ok(None),
-            Err(error) => Err(error),
+    fn wait_or_fail(&self, sealed: &SealedFrame, error: Error) -> Result<()> {
+        if !is_full(&error) {
+            return if lacks_descriptors(&error) { Ok(()) } else { Err(error) };
         }
+        self.files.note_refusal(&error, sealed.end - sealed.start);
+        self.log.admission.set_stuck(true);
+        // A copy-on-write file system may need new blocks for a file that has its space. If the
+        // file cannot be removed, the next try fails like this one.
+        drop(self.files.shrink_reserve(1));
+        Ok(())
     }
 
     /// Writes the remaining frames at shutdown. Does not wait for space, and only briefly for a
@@ -310,6 +300,9 @@ impl Committer {
         kind: FrameKind,
         submission: Submission,
     ) -> Result<(u64, u32)> {
+        if !self.log.check_next_frame(sealed, self.number + 1) {
+            return Err(Error::other("the frame does not continue the log"));
+        }
         let before = self.term.number;
         let (term, body, flags) = match kind {
             FrameKind::Records if self.log.expiry_holds.cover(sealed.start) => {

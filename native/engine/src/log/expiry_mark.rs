@@ -19,12 +19,12 @@ use crossbeam_epoch::Guard;
 
 use crate::Lsn;
 use crate::format::error::WriteError;
-use crate::format::record::{Header, Kind};
+use crate::format::meta::End;
+use crate::format::record::Kind;
+use crate::format::record::expiry_mark::key_of;
+pub(crate) use crate::format::record::expiry_mark::time_of;
 use crate::format::spaces::RESERVED;
 use crate::log::{Log, Write};
-
-/// A mark's key is this prefix and the time, in Unix milliseconds.
-const PREFIX: &[u8; 8] = b"expired<";
 
 /// The time of a mark that resets the horizon.
 pub(crate) const RESET: u64 = 0;
@@ -90,9 +90,7 @@ impl MarkWriter {
     }
 
     fn append(log: &Log, before_ms: u64, guard: &Guard) -> Result<Lsn, WriteError> {
-        let mut key = [0; 16];
-        key[..8].copy_from_slice(PREFIX);
-        key[8..].copy_from_slice(&before_ms.to_le_bytes());
+        let key = key_of(before_ms);
         let mark = Write {
             kind: Kind::Delete,
             space: RESERVED,
@@ -138,14 +136,6 @@ impl MarkWriter {
     }
 }
 
-/// The time of a record that is a mark; `None` for other records.
-pub(crate) fn time_of(header: &Header, key: &[u8]) -> Option<u64> {
-    if header.kind != Kind::Delete || header.space != RESERVED {
-        return None;
-    }
-    Some(u64::from_le_bytes(key.strip_prefix(PREFIX)?.try_into().ok()?))
-}
-
 /// The marks that recovery has read, without those that a later one implies. While the clock only
 /// moves forward, that leaves about one.
 #[derive(Default)]
@@ -166,6 +156,11 @@ impl Marks {
             self.steps.remove(&earlier);
         }
         self.steps.insert(sequence, before_ms);
+    }
+
+    /// Whether a key is gone whose newest record has this sequence number and end.
+    pub(crate) fn cover(&self, sequence: u64, end: End) -> bool {
+        end.is_over(self.horizon(sequence))
     }
 
     /// A key whose newest record has this sequence number is gone if it expires before the result.

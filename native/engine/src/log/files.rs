@@ -19,8 +19,10 @@ use crate::format::names::{
     CHECKPOINT_PREFIX, LIST, MERGED_PREFIX, NEW_CACHE, NEW_CHECKPOINT, NEW_LIST, NEW_MERGED,
     NEW_SEGMENT, NEW_STUB, PREFIX, SPARE, UNFINISHED,
 };
+use crate::format::record::manifest::Manifest;
 use crate::format::record::segment_header::SegmentHeader;
 use crate::format::record::segments_file::SegmentsFile;
+use crate::format::version::{Format, write_manifest};
 use crate::log::growth::Growth;
 use crate::log::remote_file::RemoteStorage;
 
@@ -154,6 +156,11 @@ impl Files {
     /// [`Io::sync_dir`], as [`Files::open`].
     pub(crate) fn sync_dir(&self, dir: &Path) -> Result<()> {
         self.open.with_descriptor(|io| io.sync_dir(dir))
+    }
+
+    /// [`write_manifest`], as [`Files::open`].
+    pub(crate) fn write_manifest(&self, manifest: &Manifest, format: Format) -> Result<()> {
+        self.open.with_descriptor(|io| write_manifest(io, &self.dir, manifest, format))
     }
 
     pub(super) fn paths(&self) -> Result<Vec<PathBuf>> {
@@ -345,14 +352,20 @@ impl Files {
     ) -> Result<(Arc<dyn File>, Source)> {
         let mut allocated_end = self.allocated_end.lock();
         let whole = u64::from(span) << self.shift;
-        let len = if may_grow { self.initial_len(span, previous_end) } else { whole };
+        let mut len = if may_grow { self.initial_len(span, previous_end) } else { whole };
         let spare = span == 1 && self.take_spare();
         let from = self.dir.join(if spare { SPARE } else { NEW_SEGMENT });
         let (file, source) = if spare {
             let opened = self.open(&from, OpenMode::Write);
             (opened.inspect_err(|_| self.spare.store(READY, Ordering::Release))?, Source::FreeSpace)
         } else if len < whole {
-            (self.allocate(&from, len)?, Source::FreeSpace)
+            match self.allocate(&from, len) {
+                Err(error) if is_full(&error) && self.reserve_files() > 0 => {
+                    len = whole;
+                    self.allocate_segment(&from, span)?
+                }
+                made => (made?, Source::FreeSpace),
+            }
         } else {
             self.allocate_segment(&from, span)?
         };

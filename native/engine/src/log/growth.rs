@@ -8,7 +8,7 @@
 
 use std::io::Result;
 use std::ops::Range;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ferric_runtime::sync::Mutex;
 use memmap2::MmapMut;
@@ -28,6 +28,8 @@ pub(crate) struct Growth {
     missing_bytes: AtomicU64,
     /// The file is extended when its frames pass this offset.
     due_at: AtomicU64,
+    /// Set by maintenance while the store has little live data and is written slowly.
+    is_dormant: AtomicBool,
     /// `None` if the file has not begun short.
     fill: Mutex<Option<Fill>>,
 }
@@ -46,6 +48,15 @@ impl Growth {
         self.missing_bytes.load(Ordering::Relaxed)
     }
 
+    /// Makes the next segment's file begin short, whatever the log was like before.
+    pub(crate) fn set_dormant(&self, is_dormant: bool) {
+        self.is_dormant.store(is_dormant, Ordering::Relaxed);
+    }
+
+    fn is_dormant(&self) -> bool {
+        self.is_dormant.load(Ordering::Relaxed)
+    }
+
     /// Notes that a segment of `segment_bytes` has been opened with a file of `file_bytes`.
     pub(crate) fn begin(&self, file_bytes: u64, segment_bytes: u64) {
         *self.fill.lock() = (file_bytes < segment_bytes).then(Fill::default);
@@ -60,22 +71,25 @@ impl Growth {
 
 impl Files {
     /// The length with which the next segment's file begins. `previous_end` is where the frames of
-    /// the segment before it end, or 0. Only a store that has not filled that one counts as small.
+    /// the segment before it end, or 0. A store that has filled that one gets a whole file, unless
+    /// it is dormant.
     pub(super) fn initial_len(&self, span: u32, previous_end: u64) -> u64 {
         let size = 1 << self.shift;
         let previous_bytes = previous_end.saturating_sub(1) % size;
-        let is_small = span == 1 && previous_bytes < size / 4 && self.held_bytes() == 0;
-        if is_small {
+        let is_small =
+            self.growth.is_dormant() || previous_bytes < size / 4 && self.held_bytes() == 0;
+        if span == 1 && is_small {
             self.tuning.initial_file_bytes.min(size)
         } else {
             u64::from(span) << self.shift
         }
     }
 
-    /// Whether segment files of `stored_bytes` are a small store's, whose open one is still short
-    /// or not made yet.
+    /// Whether segment files of `stored_bytes` are a small store's, which is dormant, or whose open
+    /// one is still short or not made yet.
     pub(crate) fn is_small(&self, stored_bytes: u64) -> bool {
-        self.growth.missing_bytes() > 0
+        self.growth.is_dormant()
+            || self.growth.missing_bytes() > 0
             || stored_bytes == 0 && self.tuning.initial_file_bytes < 1 << self.shift
     }
 

@@ -1,7 +1,9 @@
 //! Checks of invariants that stay on in production.
 
 use super::Log;
+use super::tail::SealedFrame;
 use crate::format::error::Failure;
+use crate::format::record::frame::BLOCK;
 
 impl Log {
     /// Returns `holds`. A violation fails the log as a failed sync does, so that the wrong state
@@ -12,6 +14,27 @@ impl Log {
             self.fail_invariant(&describe());
         }
         holds
+    }
+
+    /// Checks that a frame which is about to be written lies in its segment, overwrites no durable
+    /// frame, and will be found by recovery.
+    pub(super) fn check_next_frame(&self, frame: &SealedFrame, number: u64) -> bool {
+        let mark = self.mark();
+        let first = self.segments.start(frame.segment) + BLOCK;
+        let limit = self.segments.start(frame.segment + u64::from(frame.span));
+        let is_inside = first <= frame.start && frame.end <= limit;
+        let is_later = frame.start >= mark.position && number >= mark.number;
+        // In a cluster, uncommitted frames can lie in between.
+        let is_next = self.is_shared()
+            || number == mark.number && [mark.position, first].contains(&frame.start);
+        self.check_invariant(is_inside && is_later && is_next, || {
+            format!(
+                "frame {number} at address {:#x} does not follow frame {}, which ends at {:#x}",
+                frame.start,
+                mark.number - 1,
+                mark.position,
+            )
+        })
     }
 
     #[cold]

@@ -19,6 +19,7 @@ pub(crate) mod files;
 mod follow;
 mod growth;
 mod invariant;
+mod opening;
 mod pacing;
 mod prefault;
 mod publish;
@@ -46,6 +47,7 @@ use crossbeam_epoch::Guard;
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::sync::{Mutex, MutexGuard};
 
+use crate::base::probe::broken;
 use crate::log::replication::Replication;
 use admission::Admission;
 pub use admission::SlowWrite;
@@ -219,23 +221,21 @@ fn is_spill(writes: &[Write<'_>]) -> bool {
 }
 
 impl Log {
-    /// A log that continues with frame `number`, after a frame of the given term.
+    /// A log whose frames end at `mark`, and that continues at `tail`.
     pub(crate) fn new(
         segments: Segments,
         mut tail: Tail,
-        (number, term): (u64, Term),
+        mark: Mark,
         settings: &LogSettings,
         deferred_free: DeferredFree,
     ) -> Log {
-        let (position, previous_end) = (tail.frame_start, tail.previous_end);
         // One writer for each shard, and one without a shard.
         tail.closed = settings.replication.is_some();
         let reservation =
             Reservation::new(usize::from(settings.shards) + 1, tail.end(), tail.closed);
         let numbering = numbering(tail.address, tail.sequence + 1);
-        let durable = AtomicU64::new(position);
-        let mark = Mark { position, number, term, previous_end };
-        let submitted = AtomicU64::new(position);
+        let durable = AtomicU64::new(mark.position);
+        let submitted = AtomicU64::new(tail.frame_start);
         Log {
             segments,
             counters: Counters::default(),
@@ -334,10 +334,10 @@ impl Log {
         self.frames_end(&self.lock_tail())
     }
 
-    /// Where the frames end, were the open one sealed now. An empty segment counts only once it has
-    /// its file: on a full disk, that is not tried again before the next write.
+    /// Where the frames end, were the open one sealed now. An opening frame counts only once it is
+    /// written, so that nothing waits for it on a full disk.
     fn frames_end(&self, tail: &Tail) -> Lsn {
-        if !self.is_shared() && tail.is_unused(self.segments.size().trailing_zeros()) {
+        if self.lacks_frames(tail) && !broken!("an empty segment's file is awaited") {
             return tail.previous_end.max(self.durable());
         }
         tail.frames_end()
@@ -555,10 +555,6 @@ impl Log {
         let shift = self.segments.size().trailing_zeros();
         let (id, span) = self.next_segment(tail, len);
         let unused = id == tail.segment;
-        if unused && tail.making_file {
-            // The file that is being created fixes the segment's length.
-            return Err(WriteError::Busy);
-        }
         if span << shift > MAX_COVERED {
             return Err(WriteError::TooLarge);
         }
@@ -584,21 +580,6 @@ impl Log {
     pub(crate) fn open_segment(&self) -> (u64, u32, u64) {
         let tail = self.lock_tail();
         (tail.segment, tail.span, tail.frames_end() - self.segments.start(tail.segment))
-    }
-
-    /// Starts a new segment if `number` is still the open one, so that `number` can be compacted.
-    /// False if that is not possible now.
-    pub(crate) fn leave(&self, number: u64) -> bool {
-        let mut tail = self.hold();
-        // A segment without a frame cannot be part of a replicated log.
-        let may = tail.segment == number && self.takes_writes() && !self.is_shared();
-        if !may || self.admission.is_stuck() || self.roll(&mut tail, 0).is_err() {
-            return false;
-        }
-        tail.wants_file = true;
-        drop(tail);
-        self.kick_now();
-        true
     }
 
     /// Makes the next record begin a new frame.
@@ -661,9 +642,7 @@ impl Log {
         // long as the disk needs to write it.
         let wanted = LARGE_FRAME_BYTES.max(self.longest_delayed.load(Ordering::Relaxed));
         let wanted = wanted.min(self.max_undurable / 2);
-        is_granted
-            && !self.tail.lock().making_file
-            && self.undurable() <= self.max_undurable - wanted
+        is_granted && self.undurable() <= self.max_undurable - wanted
     }
 
     fn release_space_waiters(&self) {
@@ -673,17 +652,13 @@ impl Log {
         }
     }
 
-    /// Records that the file of the tail's segment exists, or will be created with its first frame.
-    fn file_made(&self) {
-        self.tail.lock().making_file = false;
-        self.release_space_waiters();
-        self.notify_waiters_called();
-    }
-
     /// The location of the frame that ends the log, in a new segment if needed. Only for a log that
     /// takes no more writes and has no frame left to be written.
     fn last_frame(&self) -> Result<SealedFrame, WriteError> {
         let mut tail = self.hold();
+        if let Some(opening) = tail.opening {
+            return Ok(opening);
+        }
         if !tail.fits(0) {
             if self.end_of(&tail, 0) > self.admission.limit(Tier::Delete) {
                 return Err(WriteError::Full);

@@ -26,6 +26,15 @@ pub(super) struct Pending {
     full: VecDeque<(u64, Lsn)>,
 }
 
+impl Pending {
+    /// Takes the full segments after which a frame is durable. Until then the log ends in such a
+    /// segment, and another store may continue there.
+    fn take_sealed(&mut self, durable: Lsn) -> Vec<u64> {
+        let count = self.full.iter().take_while(|(_, end)| *end < durable).count();
+        self.full.drain(..count).map(|(number, _)| number).collect()
+    }
+}
+
 /// The end of a recovered log that is not known to be committed.
 #[derive(Default)]
 pub(crate) struct UncommittedFrames {
@@ -90,6 +99,8 @@ impl Log {
     pub(super) fn written_here(&self, mark: Mark, now_ms: u64) {
         let Some(replication) = &self.replication else {
             self.set_durable(mark);
+            let sealed = self.pending.lock().take_sealed(mark.position);
+            sealed.into_iter().for_each(|number| self.notify_sealed(number));
             return self.notify_durable(mark.position, now_ms);
         };
         replication.written(mark.number - 1, mark.term.number);
@@ -130,13 +141,10 @@ impl Log {
         let Some(mark) = reached else { return };
         // Under the lock, so that the position never decreases.
         self.set_durable(mark);
-        // A later frame must be durable too: until then another store may continue in that segment.
-        let is_durable = |(_, end): &&(u64, Lsn)| *end < mark.position;
-        let count = pending.full.iter().take_while(is_durable).count();
-        let full: Vec<(u64, Lsn)> = pending.full.drain(..count).collect();
+        let sealed = pending.take_sealed(mark.position);
         drop(pending);
         self.pacing.committed(mark.position);
-        full.into_iter().for_each(|(number, _)| self.notify_sealed(number));
+        sealed.into_iter().for_each(|number| self.notify_sealed(number));
         self.notify_durable(mark.position, now_ms);
     }
 
@@ -174,12 +182,13 @@ impl Log {
     }
 
     /// Records that a segment is full, and that its frames end at `end`.
-    pub(super) fn segment_full(&self, number: u64, end: Lsn) {
-        if self.replication.is_some() {
-            self.pending.lock().full.push_back((number, end));
-        } else {
-            self.notify_sealed(number);
-        }
+    pub(crate) fn segment_full(&self, number: u64, end: Lsn) {
+        self.pending.lock().full.push_back((number, end));
+    }
+
+    /// Whether a full segment waits for a later frame before it is sealed.
+    pub(crate) fn awaits_frame_after(&self, number: u64) -> bool {
+        self.pending.lock().full.iter().any(|(full, _)| *full == number)
     }
 
     fn notify_sealed(&self, number: u64) {

@@ -20,6 +20,12 @@ pub(crate) struct SealedFrame {
     pub previous_end: u64,
 }
 
+impl SealedFrame {
+    pub(super) fn is_empty(&self) -> bool {
+        self.end == self.start + FRAME_HEADER
+    }
+}
+
 /// State under the log's tail lock.
 pub(crate) struct Tail {
     /// Where the next record goes, as of when the lock was taken: writers advance it without the
@@ -40,11 +46,11 @@ pub(crate) struct Tail {
     /// Frames that were closed before the committer took them.
     pub sealed: VecDeque<SealedFrame>,
     pub closed: bool,
-    /// The tail's segment needs its file before it has a frame, so that the previous segment is
-    /// complete.
-    pub wants_file: bool,
-    /// The committer is creating that file, so the segment's length must not change.
-    pub making_file: bool,
+    /// The segment's [opening frame](super::opening), while it is neither written nor followed by
+    /// a sealed frame.
+    pub opening: Option<SealedFrame>,
+    /// The committer is to try that frame once.
+    pub wants_opening: bool,
 }
 
 impl Tail {
@@ -67,8 +73,8 @@ impl Tail {
             previous_end: 0,
             sealed: VecDeque::new(),
             closed: false,
-            wants_file: false,
-            making_file: false,
+            opening: None,
+            wants_opening: false,
         }
     }
 
@@ -92,22 +98,14 @@ impl Tail {
         self.address + len <= self.segment_end
     }
 
-    /// Closes the open frame and begins the next one after it, in the same segment. `None` if the
-    /// frame is empty.
-    pub(crate) fn seal(&mut self) -> Option<SealedFrame> {
-        if !self.has_records() {
-            return None;
-        }
-        let sealed = self.open_frame();
-        self.sealed_end = self.address;
-        self.go_to(align_up(self.address, BLOCK));
-        Some(sealed)
-    }
-
-    /// Makes the next record begin a new frame.
+    /// Seals the open frame unless it is empty, and begins the next one in the same segment.
     pub(super) fn end_frame(&mut self) {
-        let sealed = self.seal();
-        self.sealed.extend(sealed);
+        if self.has_records() {
+            self.sealed.extend(self.opening.take());
+            self.sealed.push_back(self.open_frame());
+            self.sealed_end = self.address;
+            self.go_to(align_up(self.address, BLOCK));
+        }
     }
 
     /// Begins the next frame at `address`, in the same segment.
@@ -134,7 +132,13 @@ impl Tail {
 
     /// Whether nothing has been appended to the tail's segment yet.
     pub(super) fn is_unused(&self, shift: u32) -> bool {
-        !self.has_records() && self.frame_start == (self.segment << shift) + BLOCK
+        self.lacks_frames(shift) && self.opening.is_none()
+    }
+
+    /// Whether the tail's segment has at most an opening frame that is not written yet.
+    pub(super) fn lacks_frames(&self, shift: u32) -> bool {
+        let is_first = self.frame_start == (self.segment << shift) + BLOCK;
+        !self.has_records() && (is_first || self.opening.is_some())
     }
 
     /// Lets the tail's segment, which is unused, cover `span` segment sizes.
@@ -147,6 +151,7 @@ impl Tail {
     pub(crate) fn roll(&mut self, id: u64, span: u32, shift: u32) {
         let previous_end = self.frames_end();
         self.end_frame();
+        self.sealed.extend(self.opening.take());
         self.previous_end = previous_end;
         self.segment = id;
         self.span = span;

@@ -33,7 +33,8 @@ impl<'c> Capture<'c> {
         let (listed, log_next) =
             self.list.as_ref().map_or((&[][..], 0), |list| (&list.segments, list.log_next));
         let belongs = |number: u64| {
-            is_in_log(segments.start(number)) && number >= log_next
+            self.list.is_none()
+                || is_in_log(segments.start(number)) && number >= log_next
                 || listed.binary_search_by_key(&number, |it| it.number).is_ok()
         };
         segments.states().into_iter().filter(|it| it.has_file && belongs(it.number)).collect()

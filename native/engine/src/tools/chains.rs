@@ -10,7 +10,7 @@ use crate::format::meta::{End, Meta};
 use crate::format::record::compressed::decompress;
 use crate::format::record::delta::{Base, DeltaHead, Deltas, Member, changes};
 use crate::format::record::{Header, Kind, MAX_VALUE, View, total_len};
-use crate::keyspace::chains::follow::{Broken, FollowedChain, Start, follow, missing};
+use crate::keyspace::chains::follow::{FollowedChain, Start, follow, missing};
 use crate::keyspace::index::Slot;
 use crate::keyspace::object::{Codec, Object};
 use crate::log::{FileLocation, Write};
@@ -45,13 +45,6 @@ impl Layout {
     }
 }
 
-/// Whether a value may be incomplete because it has expired. Compaction drops the records of such a
-/// value in any order.
-fn has_expired(broken: &Broken, now_ms: u64) -> bool {
-    let expiry_ms = broken.newest.as_ref().map_or(0, |(_, header)| header.expiry_ms);
-    expiry_ms != 0 && (broken.gone || now_ms > expiry_ms)
-}
-
 /// Follows the chains of a store and reports the broken ones.
 pub(super) fn check(layout: &Layout, starts: &[Start], now_ms: u64, report: &mut CheckReport) {
     let locate = |address| layout.locate(address);
@@ -62,7 +55,7 @@ pub(super) fn check(layout: &Layout, starts: &[Start], now_ms: u64, report: &mut
                     None => continue,
                     Some(missing) => missing,
                 },
-                Err(broken) if has_expired(&broken, now_ms) => continue,
+                Err(broken) if broken.has_expired(now_ms) => continue,
                 Err(broken) => (broken.address, broken.what),
             };
             let newest = start.newest.address();
@@ -100,7 +93,7 @@ pub(super) fn examine(layout: &Layout, start: Start, now_ms: u64) -> ChainState 
     let addresses = |members: &[Member]| members.iter().map(|it| it.address()).collect::<Vec<_>>();
     let followed = match follow(&[start], &|address| layout.locate(address)).pop() {
         Some(Ok(followed)) => followed,
-        Some(Err(broken)) if has_expired(&broken, now_ms) => return ChainState::Expired,
+        Some(Err(broken)) if broken.has_expired(now_ms) => return ChainState::Expired,
         Some(Err(broken)) => return ChainState::Broken(addresses(&broken.members)),
         None => return ChainState::Broken(Vec::new()),
     };

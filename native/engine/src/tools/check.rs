@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::inspect::inspect;
 use super::layout::expect_store;
+use super::prediction::predict_start;
 use super::progress::Meter;
 use super::{CheckReport, Settings, lock};
 use crate::format::error::OpenError;
@@ -18,6 +19,7 @@ pub fn check(dir: &Path, settings: &mut Settings<'_>) -> Result<CheckReport, Ope
     expect_store(&**io, dir)?;
     let _lock = lock(&**io, dir)?;
     let meter = Meter::new(&mut *settings.progress);
-    let report = inspect(io, dir, settings.memory, settings.clock.now_ms(), &meter)?.report;
+    let mut report = inspect(io, dir, settings.memory, settings.clock.now_ms(), &meter)?.report;
+    predict_start(&settings.io, dir, &mut report);
     settings.expect_no_outage().map(|()| report)
 }

@@ -13,15 +13,13 @@ use crate::format::names::CHECKPOINT_PREFIX;
 use crate::format::spaces::is_hidden;
 use crate::keyspace::index::Slot;
 use crate::maintenance::checkpoint::{Footer, SectionReader, read_footer};
+use crate::maintenance::recovery::CheckpointRange;
 
 /// The summary of an intact checkpoint.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Verified {
     pub id: u64,
-    /// The log position at which replay begins.
-    pub begin: u64,
-    /// The log was durable up to here.
-    pub end: u64,
+    pub range: CheckpointRange,
     /// Entries of all keyspaces, and the bytes of their records according to their size classes.
     pub keys: u64,
     pub live_bytes: u64,
@@ -33,30 +31,26 @@ struct Defect {
     what: String,
 }
 
-/// Verifies the checkpoints in the segment list, and returns the newest intact one.
-pub(super) fn verify_all(
-    io: &dyn Io,
-    layout: &Layout,
-    report: &mut CheckReport,
-) -> Option<Verified> {
+/// Verifies the checkpoints in the segment list, and returns the intact ones, newest first.
+pub(super) fn verify_all(io: &dyn Io, layout: &Layout, report: &mut CheckReport) -> Vec<Verified> {
     let list = layout.list.as_ref();
     let kept = list.map_or([0, 0], |list| [list.newest, list.older]);
     for (id, path) in layout.checkpoints.iter().filter(|(id, _)| !kept.contains(id)) {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         report.note(format!("{name}: checkpoint {id} is not in use"));
     }
-    let mut newest: Option<Verified> = None;
+    let mut intact = Vec::new();
     for id in kept.into_iter().filter(|id| *id != 0) {
         let path = layout.checkpoint_path(id);
         match verify(io, layout, id, &path) {
             Ok(verified) => {
                 report.totals.checkpoints += 1;
-                newest = newest.or(Some(verified));
+                intact.push(verified);
             }
             Err(Defect { place, what }) => report.damage(&path, place, what, Impact::Harmless),
         }
     }
-    newest
+    intact
 }
 
 fn verify(io: &dyn Io, layout: &Layout, id: u64, path: &Path) -> Result<Verified, Defect> {
@@ -72,8 +66,8 @@ fn verify(io: &dyn Io, layout: &Layout, id: u64, path: &Path) -> Result<Verified
         return Err(Defect { place: (0, len), what });
     }
     let known = ranges(layout, &footer);
-    let mark = footer.of.mark.position;
-    let mut verified = Verified { id, begin: mark, end: footer.of.end, keys: 0, live_bytes: 0 };
+    let range = CheckpointRange { begin: footer.of.mark, end: footer.of.end };
+    let mut verified = Verified { id, range, keys: 0, live_bytes: 0 };
     for (shard, section) in footer.sections.iter().enumerate() {
         let place = (section.offset, section.len);
         let mut reader = SectionReader::new(&*file, *section);

@@ -15,7 +15,9 @@ use super::layout::{Layout, MIN_RECORD_BYTES, SegmentFile};
 use super::progress::Meter;
 use super::report::{CheckReport, Impact};
 use crate::base::io::Io;
+use crate::base::probe::broken;
 use crate::format::error::OpenError;
+use crate::format::meta::End;
 use crate::format::names::LIST;
 use crate::format::record::delta::Member;
 use crate::format::record::frame::BLOCK;
@@ -26,12 +28,14 @@ use crate::format::segment_reader::{Chain, IntactRecord, Reader, Run, Visit, Wal
 use crate::format::spaces::{PAGES, SpaceTable, is_hidden};
 use crate::format::window::Window;
 use crate::keyspace::chains::follow::Start;
+use crate::log::expiry_mark::{self, Marks};
 use crate::log::remote_file::RemoteFile;
+use crate::maintenance::recovery::required_end;
 
 /// Maximum number of keyspace generations that are tracked. Each flush creates one.
 const MAX_SPACES: usize = 1 << 20;
 /// Bytes of memory per key while keys are counted.
-const BYTES_PER_KEY: u64 = 80;
+const BYTES_PER_KEY: u64 = 96;
 /// A longer hint block is not read: a valid one holds only part of its segment, without the values.
 const MAX_HINT: u64 = 1 << 30;
 
@@ -52,6 +56,8 @@ pub(super) struct Inspection {
     pub spaces: BTreeSet<u32>,
     /// The hashes of the intact pages, also of deleted ones.
     pub pages: HashSet<u128>,
+    /// Which keys have expired, whatever the clock says.
+    pub marks: Marks,
 }
 
 /// Reads everything below `dir` and verifies it.
@@ -77,17 +83,18 @@ pub(super) fn inspect(
         table: None,
         spaces: BTreeSet::new(),
         pages: HashSet::default(),
+        marks: Marks::default(),
         runs: Vec::new(),
     };
     if let Some(layout) = &layout {
         let total = layout.segments.iter().map(|segment| segment.file_len).sum();
         meter.begin("reading", total);
-        let checkpoint = verify_all(&**io, layout, &mut inspector.report);
+        let checkpoints = verify_all(&**io, layout, &mut inspector.report);
         let recorded_end = layout.check_extent(&**io, &mut inspector.report);
-        // The log can have moved on to a segment that has no frame, and so perhaps no file.
-        let ends = checkpoint.map(|newest| newest.end).into_iter().chain([recorded_end]);
-        inspector.log_end =
-            ends.filter(|end| end % (1 << layout.shift) != BLOCK).max().unwrap_or(0);
+        let newest = checkpoints.first().filter(|it| it.range.end > layout.compacted_end());
+        let required = newest.map(|it| required_end(it.range, layout.log_limit(), layout.shift));
+        let recorded = Some(recorded_end).filter(|end| *end > layout.compacted_end());
+        inspector.log_end = required.max(recorded).unwrap_or(0);
         inspector.segments(layout, meter);
         inspector.chains(layout, now_ms);
         if let remote @ 1.. = inspector.report.totals.remote_segments {
@@ -98,10 +105,10 @@ pub(super) fn inspect(
         }
     }
     let live = inspector.live_keys();
-    let Inspector { mut report, seed, key_records, table, runs, spaces, pages, .. } = inspector;
+    let Inspector { mut report, seed, key_records, table, runs, spaces, pages, marks, .. } =
+        inspector;
     report.live_keys = live;
-    report.corruptions.sort_by(|a, b| (&a.file, a.offset).cmp(&(&b.file, b.offset)));
-    Ok(Inspection { report, layout, runs, seed, key_records, table, spaces, pages })
+    Ok(Inspection { report, layout, runs, seed, key_records, table, spaces, pages, marks })
 }
 
 /// A key's newest record so far, while keys are counted.
@@ -109,6 +116,7 @@ struct Newest {
     space: u32,
     sequence: u64,
     live: bool,
+    end: End,
     /// The record, if it belongs to a chain.
     chain: Option<Member>,
 }
@@ -125,6 +133,7 @@ struct Inspector {
     table: Option<(u64, SpaceTable)>,
     spaces: BTreeSet<u32>,
     pages: HashSet<u128>,
+    marks: Marks,
     runs: Vec<Vec<Run>>,
 }
 
@@ -160,6 +169,8 @@ impl Inspector {
         if is_short && last.remote().is_none() && self.report.is_intact() {
             let what = "the file ends before the end of the checkpoint";
             self.report.damage(&last.path, (last.file_len, 0), what, Impact::Records);
+            let missing = self.log_end - last.start(layout.shift) - last.file_len;
+            self.note_loss((1, missing), None, 0);
         }
     }
 
@@ -238,9 +249,10 @@ impl Inspector {
         let _ = hint.each(|entry| {
             let hash = key_hash(seed, entry.header.space, entry.key);
             let table = (entry.header.kind == Kind::Spaces).then(|| entry.value.to_vec());
+            let mark_ms = expiry_mark::time_of(&entry.header, entry.key);
             self.count(
                 start + entry.offset,
-                &IntactRecord { header: entry.header, checksum: 0, hash, table },
+                &IntactRecord { header: entry.header, checksum: 0, hash, table, mark_ms },
             );
         });
     }
@@ -350,6 +362,10 @@ impl Inspector {
     fn count(&mut self, address: u64, seen: &IntactRecord) {
         self.report.totals.records += 1;
         let header = &seen.header;
+        if let Some(before_ms) = seen.mark_ms.filter(|_| !broken!("the tools ignore expiry marks"))
+        {
+            self.marks.add(header.sequence, before_ms);
+        }
         if header.kind == Kind::Spaces {
             let table = seen.table.as_deref().and_then(SpaceTable::decode);
             let newest = self.table.as_ref().is_none_or(|(known, _)| *known <= header.sequence);
@@ -374,7 +390,7 @@ impl Inspector {
         let live = header.kind != Kind::Delete;
         let in_chain = matches!(header.kind, Kind::Delta | Kind::Base | Kind::Shared);
         let chain = in_chain.then(|| Member::new(address, header.total_len()));
-        let this = Newest { space, sequence, live, chain };
+        let this = Newest { space, sequence, live, end: header.end(), chain };
         match keys.entry(seen.hash) {
             Entry::Vacant(vacant) => drop(vacant.insert(this)),
             Entry::Occupied(mut known) if known.get().sequence <= sequence => {
@@ -393,7 +409,10 @@ impl Inspector {
             Some((_, table)) => space >= table.next || table.ids.contains(&space),
             None => true,
         };
-        Some(self.keys.as_ref()?.values().filter(move |key| key.live && exists(key.space)))
+        let is_live = move |key: &&Newest| {
+            key.live && exists(key.space) && !self.marks.cover(key.sequence, key.end)
+        };
+        Some(self.keys.as_ref()?.values().filter(is_live))
     }
 
     fn live_keys(&self) -> Option<u64> {

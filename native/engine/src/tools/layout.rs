@@ -179,7 +179,9 @@ impl Layout {
         };
         let list =
             names.list.then(|| read_list(&**io, &dir.join(names::LIST), log_id, report)).flatten();
-        if !names.list && !names.merged.is_empty() {
+        // With the whole log, this is what a crash in the first compaction leaves.
+        let has_whole_log = names.log.contains_key(&0);
+        if !names.list && !names.merged.is_empty() && !has_whole_log {
             let what = "the file is missing, but the directory has merged segments";
             report.damage(&dir.join(names::LIST), (0, 0), what, Impact::Store);
         }
@@ -199,6 +201,18 @@ impl Layout {
         layout.set_spans();
         layout.check_gaps(dir, report);
         Ok(Some(layout))
+    }
+
+    /// The address up to which the log has files.
+    pub(super) fn log_limit(&self) -> u64 {
+        let last = self.segments.iter().rfind(|segment| !segment.merged);
+        last.map_or(0, |last| last.next_id() << self.shift)
+    }
+
+    /// Where the log continues if compaction has removed its newest segments, and otherwise 0.
+    pub(super) fn compacted_end(&self) -> u64 {
+        let next = self.list.as_ref().map_or(0, |list| list.log_next << self.shift);
+        if self.log_limit() < next { next + BLOCK } else { 0 }
     }
 
     /// Reports files that the extent lists but the store lacks. Returns where the log must end.

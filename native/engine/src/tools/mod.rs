@@ -11,6 +11,7 @@ mod families;
 mod inspect;
 mod layout;
 mod lost;
+mod prediction;
 mod progress;
 mod repair;
 mod report;

@@ -99,11 +99,14 @@ pub struct CheckReport {
     pub totals: Totals,
     /// An upper bound on the lost data.
     pub loss: Loss,
-    /// Keys that have a value, expired ones included. `None` if there are too many for the memory
-    /// limit, or corruption makes the count unreliable.
+    /// Keys that have a value, including those that have expired since the store was last open.
+    /// `None` if there are too many for the memory limit,
+    /// or corruption makes the count unreliable.
     pub live_keys: Option<u64>,
     /// The store was closed, and nothing was written since.
     pub clean_close: bool,
+    /// Why a start refuses the store; `None` if it opens, perhaps with damaged keys.
+    pub refusal: Option<String>,
 }
 
 impl CheckReport {

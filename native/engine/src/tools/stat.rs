@@ -11,6 +11,7 @@ use crate::format::record::hint::Hint;
 use crate::format::record::{Header, Kind};
 use crate::format::segment_reader::Reader;
 use crate::format::window::Window;
+use crate::maintenance::recovery::validate;
 
 /// Describes the store in the data directory `dir`, from headers and hints where they exist and
 /// otherwise from the records. Verifies little, writes nothing and takes no lock, so the statistics
@@ -37,7 +38,15 @@ pub fn stat(dir: &Path, settings: &mut Settings<'_>) -> Result<StatReport, OpenE
         done += segment.file_len;
         meter.reach(done);
     }
-    let newest = verify_all(&**io, &layout, &mut found);
+    let intact = verify_all(&**io, &layout, &mut found);
+    // Under a running server, files change while they are read.
+    let verdict = validate(io, dir, false).map_err(|error| error.to_string());
+    let used =
+        verdict.and_then(|it| it.refusal.map_or(Ok(it.checkpoint), |it| Err(it.to_string())));
+    if let Err(why) = &used {
+        found.note(format!("unless a server is writing to this store, it does not start: {why}"));
+    }
+    let newest = intact.into_iter().find(|it| used.as_ref().ok().is_none_or(|id| *id == it.id));
     (report.notes, report.others) = (found.notes, found.others);
     report.notes.extend(found.corruptions.iter().map(|damage| {
         format!("{}, offset {}: {}", damage.file.display(), damage.offset, damage.what)
@@ -104,7 +113,7 @@ fn count_record(report: &mut StatReport, header: &Header) {
 fn set_replay(layout: &Layout, newest: Option<Verified>, report: &mut StatReport) {
     if let Some(newest) = newest {
         report.checkpoint = newest.id;
-        report.replay_from = newest.begin;
+        report.replay_from = newest.range.begin.position;
         (report.keys, report.live_bytes) = (Some(newest.keys), Some(newest.live_bytes));
     }
     let read = |segment: &&SegmentFile| {

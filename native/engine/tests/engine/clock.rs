@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 
 use ferric_engine::io::sim::SimIo;
-use ferric_engine::{Access, Engine, ManualClock, Meta, Options};
+use ferric_engine::{Access, Engine, ManualClock, Meta, Options, tools};
 use ferric_test_support::Receive;
 
 use crate::common::gate::Gate;
@@ -148,4 +148,24 @@ fn an_expired_key_stays_gone_through_compaction_and_a_rebuild() {
     engine.compact_now(Box::new(move |outcome| _ = sender.send(outcome)));
     assert_eq!(receiver.receive("the compaction"), Ok(()));
     assert!(is_right(after_crash(&io, 2)), "from compacted segments");
+}
+
+#[test]
+fn the_tools_do_not_revive_an_expired_key_when_the_clock_is_behind() {
+    let _simulation = simulated();
+    let io = SimIo::new();
+    let engine = open(&io, &Arc::new(ManualClock::new(NOW)), 3);
+    put_until(&engine, "token", NOW + 500);
+    put_until(&engine, "later", NOW + 1_500);
+    assert!(!exists(&engine, "token", NOW + 1_000));
+    // Nor does a clock that is ahead make them remove a key.
+    for now_ms in [NOW, NOW + YEAR_MS] {
+        let image = Arc::new(io.snapshot());
+        let mut settings = tools::Settings::new(Arc::clone(&image) as _);
+        settings.clock = Arc::new(ManualClock::new(now_ms));
+        let report = tools::salvage("/store".as_ref(), "/saved".as_ref(), &mut settings);
+        assert_eq!(report.expect("salvaged").found.live_keys, Some(1));
+        let saved = Engine::open(Options { dir: "/saved".into(), ..quiet(image) }).expect("open");
+        assert!(!exists(&saved, "token", NOW) && exists(&saved, "later", NOW));
+    }
 }

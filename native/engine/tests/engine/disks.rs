@@ -278,7 +278,7 @@ fn files_stay_open_for_an_eighth_of_the_descriptors_at_most() {
 }
 
 #[test]
-fn a_large_value_waits_for_the_file_of_the_segment_it_would_widen() {
+fn a_large_value_does_not_widen_a_segment_whose_file_is_being_created() {
     let _simulation = simulated();
     let io = SimIo::new();
     let engine = Engine::open(Options { spare_segments: false, ..options(Arc::new(io.clone())) });
@@ -289,17 +289,18 @@ fn a_large_value_waits_for_the_file_of_the_segment_it_would_widen() {
     // before it has a frame.
     let (sender, receiver) = channel();
     let writer = Arc::clone(&engine);
+    let is_first = std::sync::atomic::AtomicBool::new(true);
     io.on_call(Box::new(move |io, _| {
-        if io.file_names().iter().any(|name| name.ends_with("segment.new")) {
+        if io.file_names().iter().any(|name| name.ends_with("segment.new"))
+            && is_first.swap(false, std::sync::atomic::Ordering::Relaxed)
+        {
             let _ = sender.send(put(&writer, b"large", &value(2, 200_000)));
         }
     }));
     write(&engine, 0, &[(b"garbage", None)]).expect("delete");
     let early = receiver.receive("the creation of a segment");
     io.on_call(Box::new(|_, _| {}));
-    assert_eq!(early, Err(WriteError::Busy));
-    wait_for_space(&engine);
-    put(&engine, b"large", &value(2, 200_000)).expect("there is room");
+    early.expect("it gets a segment of its own");
     assert!(wait(&engine, engine.written()));
     let killed = io.snapshot();
     engine.close().expect("close");

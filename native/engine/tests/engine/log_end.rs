@@ -1,5 +1,5 @@
-//! A log whose newest segment has no frame, and perhaps no file. Such a store opens with or without
-//! its checkpoint, and keeps what is written afterwards.
+//! A log whose newest segment has no write, and perhaps no frame or no file. Such a store opens with
+//! or without its checkpoint, and keeps what is written afterwards.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,11 +8,13 @@ use std::time::Duration;
 
 use ferric_engine::io::Io;
 use ferric_engine::io::sim::{Fault, SimIo};
+use ferric_engine::replica::{FrameInfo, Replication};
 use ferric_engine::{Durability, Engine, Options, tools};
+use ferric_runtime::sim::{Simulation, probe};
 use ferric_test_support::Receive;
 
 use crate::common::watch::{checkpoint, merge};
-use crate::common::{await_state, disk, get, put, quiet, simulated, wait};
+use crate::common::{await_state, disk, first_seed, get, one_processor, put, quiet, wait};
 
 const SEGMENT: u64 = 64 << 10;
 const BLOCK: u64 = disk::BLOCK as u64;
@@ -23,6 +25,19 @@ const OTHER_SHARDS: u16 = 5;
 const BEGIN: usize = 2;
 const PREVIOUS_END: usize = 5;
 const END: usize = 6;
+
+/// Never on real threads, because only a simulation can write as an older release did.
+fn simulated() -> impl Sized {
+    (one_processor(), Simulation::start(first_seed()))
+}
+
+/// The store that `write` leaves under release 0.3.0.
+fn as_older_release(write: impl FnOnce() -> SimIo) -> SimIo {
+    probe::set_broken("no opening frame", true);
+    let image = write();
+    probe::set_broken("no opening frame", false);
+    image
+}
 
 fn settings(io: &SimIo) -> Options {
     let durability = Durability::Async { interval: Duration::from_secs(3600) };
@@ -82,18 +97,31 @@ fn beginning_without_file() -> SimIo {
 
 /// Compaction has removed all frames, so only the checkpoint knows the next frame's number.
 fn with_only_an_empty_segment() -> SimIo {
+    let image = as_older_release(left_and_compacted);
+    assert!(disk::frames(&image).is_empty());
+    image
+}
+
+/// The server has left a segment of garbage without a write, and compacted it.
+fn left_and_compacted() -> SimIo {
     let io = SimIo::new();
     let engine = Engine::open(Options { maintenance: true, ..settings(&io) }).expect("open");
     put_durably(&engine, b"key", &[1; 100_000]);
     put_durably(&engine, b"key", b"small");
     await_state(&engine, |_| disk::segments(&io).iter().any(|it| it.ends_with(segment(2))));
-    await_state(&engine, |_| merge(&engine).is_ok() && disk::frames(&io).is_empty());
+    await_state(&engine, |_| merge(&engine).is_ok() && disk::segments(&io).len() == 1);
     io.snapshot()
 }
 
 /// The log's last file is a sealed segment, because compaction has removed the one after it. The
 /// older checkpoint begins in that sealed segment.
 fn with_compacted_end() -> SimIo {
+    let image = as_older_release(restarted_and_compacted);
+    assert!(matches!(&disk::segments(&image)[..], [only] if only.ends_with(segment(0))));
+    image
+}
+
+fn restarted_and_compacted() -> SimIo {
     let io = SimIo::new();
     let engine = open(&io, SHARDS);
     put_durably(&engine, b"first", &[1; 50_000]);
@@ -104,12 +132,24 @@ fn with_compacted_end() -> SimIo {
     let io = io.snapshot();
     let engine = open(&io, SHARDS);
     merge(&engine).expect("merge");
-    assert!(matches!(&disk::segments(&io)[..], [only] if only.ends_with(segment(0))));
     io.snapshot()
 }
 
 fn segment(number: u64) -> String {
     format!("segment-{number:012x}")
+}
+
+fn back_up(engine: &Engine) {
+    let (sender, done) = channel();
+    let callback = Box::new(move |outcome| drop(sender.send(outcome)));
+    engine.backup(Path::new("/backup"), Vec::new(), callback);
+    assert_eq!(done.receive("the backup").expect("a backup").refusal, None);
+}
+
+fn without_checkpoints(io: &SimIo) -> SimIo {
+    let image = io.snapshot();
+    checkpoints(&image).iter().for_each(|path| image.remove(path).expect("removed"));
+    image
 }
 
 fn assert_intact(io: &SimIo) {
@@ -207,8 +247,7 @@ fn a_rebuilt_log_continues_after_the_segments_that_were_compacted() {
 #[test]
 fn a_log_without_checkpoints_continues_after_the_segments_that_were_compacted() {
     let _simulation = simulated();
-    let image = with_compacted_end();
-    checkpoints(&image).iter().for_each(|path| image.remove(path).expect("removed"));
+    let image = without_checkpoints(&with_compacted_end());
     let engine = open(&image, SHARDS);
     put_durably(&engine, b"later", &[2; 60_000]);
     let again = open(&image.snapshot(), SHARDS);
@@ -220,11 +259,10 @@ fn a_log_without_checkpoints_continues_after_the_segments_that_were_compacted() 
 fn a_backup_of_a_log_whose_end_is_compacted_opens_without_its_checkpoint() {
     let _simulation = simulated();
     let io = with_compacted_end();
-    let engine = open(&io, SHARDS);
-    let (sender, done) = channel();
-    let callback = Box::new(move |outcome| drop(sender.send(outcome)));
-    engine.backup(Path::new("/backup"), Vec::new(), callback);
-    done.receive("the backup").expect("a backup");
+    let io = as_older_release(|| {
+        back_up(&open(&io, SHARDS));
+        io.snapshot()
+    });
     let options = Options { dir: "/backup".into(), shards: OTHER_SHARDS, ..settings(&io) };
     let restored = Engine::open(options).expect("it opens");
     assert_eq!(get(&restored, b"key"), Some(b"small".to_vec()));
@@ -239,7 +277,7 @@ fn the_older_checkpoint_is_not_used_once_the_end_of_the_log_is_compacted() {
     assert_eq!(get(&open(&image, SHARDS), b"key"), Some(b"small".to_vec()));
 }
 
-/// An engine that has left a large segment, and has failed to create the next one's file.
+/// An engine that has left a large segment, and fails to create the next one's file.
 fn failing_to_create_a_file(io: &SimIo, has_pending_frame: bool) -> Arc<Engine> {
     // Less than the unused end of the large segment.
     let options = Options { maintenance: true, max_undurable: 8 << 10, ..settings(io) };
@@ -247,8 +285,9 @@ fn failing_to_create_a_file(io: &SimIo, has_pending_frame: bool) -> Arc<Engine> 
     put(&engine, b"key", &[1; 100_000]).expect("put");
     checkpoint(&engine).expect("checkpoint");
     io.on_call(Box::new(|io, number| {
-        if io.faults_fired() == 0 && io.file_names().iter().any(|it| it.ends_with("segment.new")) {
-            io.fail_at(number + 1, Fault::Enospc);
+        let is_committer = std::thread::current().name() == Some("ferric-commit");
+        if is_committer && io.file_names().iter().any(|it| it.ends_with("segment.new")) {
+            io.fail_at(number, Fault::Enospc);
         }
     }));
     put(&engine, b"key", b"small").expect("put");
@@ -277,6 +316,81 @@ fn nothing_waits_for_the_file_of_an_empty_segment() {
     let engine = failing_to_create_a_file(&io, false);
     assert_eq!((engine.undurable(), engine.written()), (0, engine.durable()));
     checkpoint(&engine).expect("checkpoint");
+    io.on_call(Box::new(|_, _| {}));
+    engine.sweep_now();
     put_durably(&engine, b"later", b"value");
     assert_eq!(get(&open(&io.snapshot(), SHARDS), b"later"), Some(b"value".to_vec()));
+}
+
+#[test]
+fn the_segment_of_the_last_frame_is_compacted_only_after_a_later_frame() {
+    let _simulation = simulated();
+    let io = SimIo::new();
+    let engine = failing_to_create_a_file(&io, false);
+    merge(&engine).expect("merge");
+    let has_first = || disk::segments(&io)[0].ends_with(segment(0));
+    assert!(has_first());
+    io.on_call(Box::new(|_, _| {}));
+    await_state(&engine, |_| merge(&engine).is_ok() && !has_first());
+    assert_eq!(disk::frames(&io).len(), 1);
+}
+
+#[test]
+fn frame_numbers_and_addresses_do_not_depend_on_a_checkpoint() {
+    let _simulation = simulated();
+    for image in [left_and_compacted(), restarted_and_compacted()] {
+        let expected = open(&image.snapshot(), SHARDS).committed();
+        assert!(expected.frame > 3);
+        assert_eq!(open(&without_checkpoints(&image), SHARDS).committed(), expected);
+        assert_continues(&image);
+    }
+}
+
+#[test]
+fn frame_numbers_of_an_older_store_do_not_go_back_without_its_checkpoints() {
+    let _simulation = simulated();
+    for image in [with_only_an_empty_segment(), with_compacted_end()] {
+        let rebuilt = open(&without_checkpoints(&image), SHARDS).committed();
+        let engine = open(&image, SHARDS);
+        assert!(rebuilt.frame >= engine.committed().frame);
+        // One start is enough for the log to state its end.
+        assert_eq!(open(&without_checkpoints(&image), SHARDS).committed(), engine.committed());
+    }
+}
+
+struct FirstNode;
+
+impl Replication for FirstNode {
+    fn sealed(&self, _: FrameInfo) {}
+
+    fn written(&self, _: u64, _: u32) {}
+}
+
+#[test]
+fn an_idle_servers_backup_starts_a_cluster() {
+    let _simulation = simulated();
+    let idle_backup = || {
+        let io = SimIo::new();
+        let engine = Engine::open(Options { maintenance: true, ..settings(&io) }).expect("open");
+        put_durably(&engine, b"first", &[1; 50_000]);
+        put_durably(&engine, b"key", &[1; 100_000]);
+        put_durably(&engine, b"key", b"small");
+        await_state(&engine, |_| engine.durable() > 3 * SEGMENT);
+        checkpoint(&engine).expect("checkpoint");
+        back_up(&engine);
+        io.snapshot()
+    };
+    for io in [idle_backup(), as_older_release(idle_backup)] {
+        let node = |io: &SimIo| {
+            let replication = Some(Arc::new(FirstNode) as _);
+            Engine::open(Options { dir: "/backup".into(), replication, ..settings(io) })
+        };
+        let engine = node(&io).expect("it opens");
+        engine.commit(u64::MAX);
+        engine.lead(2).expect("it leads");
+        put_durably(&engine, b"later", b"value");
+        let again = node(&io.snapshot()).expect("it opens again");
+        assert_eq!(get(&again, b"key"), Some(b"small".to_vec()));
+        assert_eq!(get(&again, b"later"), Some(b"value".to_vec()));
+    }
 }

@@ -27,6 +27,7 @@ mod model;
 mod names;
 mod objects;
 mod old_formats;
+mod one_reading;
 mod reads;
 mod recovery;
 mod replica;

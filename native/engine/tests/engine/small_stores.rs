@@ -7,7 +7,7 @@ use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::{Engine, Options, WriteError};
 
 use crate::common::disk::{bytes, replace, segments};
-use crate::common::{get, options, put, simulated, wait, wait_for_space};
+use crate::common::{await_state, get, options, put, simulated, wait, wait_for_space, write};
 
 const MIB: u64 = 1 << 20;
 const SEGMENT: u64 = 32 * MIB;
@@ -143,4 +143,49 @@ fn a_small_store_on_a_filled_disk_refuses_writes_and_resumes_with_space() {
     engine.sweep_now();
     fill(&engine, refused..40);
     (0..40).for_each(|key| assert_eq!(get(&engine, &[key]), Some(value(key))));
+}
+
+/// Segments of 1 MiB, whose files begin with 64 KiB.
+fn scaled_down(io: &SimIo) -> Arc<Engine> {
+    let mut options = Options { segment_size: MIB, ..options(Arc::new(io.clone())) };
+    options.tuning.initial_file_bytes = 64 << 10;
+    Engine::open(options).expect("open")
+}
+
+fn overwrite(engine: &Engine, times: usize) {
+    (0..times).for_each(|_| assert!(wait(engine, put(engine, b"key", b"value").expect("put"))));
+}
+
+#[test]
+fn an_overwritten_key_takes_little_space_however_long_the_log_was() {
+    let _simulation = simulated();
+    // Most of a segment, just more than one, and several.
+    for commits in [160, 257, 1_000] {
+        let io = SimIo::new();
+        let engine = scaled_down(&io);
+        overwrite(&engine, commits);
+        engine.sweep_now();
+        assert!(io.used() > MIB);
+        let killed = io.snapshot();
+        for (io, engine) in [(&io, engine), (&killed, scaled_down(&killed))] {
+            await_state(&engine, |_| io.used() < MIB / 2);
+            assert_eq!(get(&engine, b"key"), Some(b"value".to_vec()));
+        }
+    }
+}
+
+#[test]
+fn an_emptied_store_gives_its_reserve_back_although_writes_never_pause() {
+    let _simulation = simulated();
+    let io = SimIo::new();
+    let engine = scaled_down(&io);
+    fill(&engine, 0..20);
+    await_state(&engine, |_| io.used() > 9 * MIB);
+    (0..20).for_each(|key| _ = write(&engine, 0, &[(&[key], None)]).expect("deleted"));
+    let has_shrunk = (0..60).any(|_| {
+        overwrite(&engine, 1);
+        ferric_runtime::thread::sleep(std::time::Duration::from_secs(1));
+        io.used() < MIB / 2
+    });
+    assert!(has_shrunk, "{:?}", io.file_names());
 }

@@ -150,7 +150,7 @@ impl Appender {
         self.sync()?;
         let (id, start) = (self.next_id, self.next_id << self.files.shift);
         let sizes = u32::try_from(span).map_err(|_| invalid("a frame is too long"))?;
-        let (file, _) = self.files.create_segment(id, sizes, self.end, false)?;
+        let (file, _) = self.files.create_segment(id, sizes, self.end, true)?;
         (self.current, self.end, self.next_id) = (Some((file, start)), start + BLOCK, id + span);
         Ok(())
     }

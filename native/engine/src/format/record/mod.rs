@@ -4,6 +4,7 @@
 
 pub(crate) mod compressed;
 pub(crate) mod delta;
+pub(crate) mod expiry_mark;
 pub(crate) mod frame;
 pub(crate) mod hint;
 pub(crate) mod in_memory;

@@ -50,6 +50,16 @@ pub(crate) struct Broken {
     pub members: Vec<Member>,
 }
 
+impl Broken {
+    /// Whether the value is incomplete because it has expired. Compaction removes the records of an
+    /// expired chain segment by segment, not always the newest first. Nothing else removes a
+    /// segment that a chain uses.
+    pub(crate) fn has_expired(&self, now_ms: u64) -> bool {
+        let end = self.newest.as_ref().map(|(_, header)| header.end());
+        end.is_some_and(|end| end.at_ms != 0 && (self.gone || end.is_over(now_ms)))
+    }
+}
+
 /// Follows chains, using `locate` to find out where an address is on disk. The results are in the
 /// order of `starts`.
 pub(crate) fn follow(

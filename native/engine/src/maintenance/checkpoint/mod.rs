@@ -8,6 +8,7 @@
 //! data.
 
 mod format;
+mod invariant;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -123,8 +124,7 @@ impl Checkpointer {
     /// Returns the cleanup error, if any.
     fn commit(&mut self, list: &SegmentsFile, removed: &[u64]) -> Result<Option<String>, String> {
         let _layout = self.core.storage.lock_layout();
-        self.files
-            .replace_list(&list.encode())
+        self.replace_list(list, removed)
             .map_err(|error| format!("replacing the list of segments: {error}"))?;
         (self.newest, self.older) = (list.newest, list.older);
         Ok(self.clean_up(removed).err().map(|error| format!("cleaning up: {error}")))
@@ -262,7 +262,18 @@ impl Checkpointer {
     /// The list could not be replaced, or it is not known whether it was.
     pub(crate) fn publish_segments(&self) -> std::io::Result<()> {
         let _layout = self.core.storage.lock_layout();
-        self.files.replace_list(&self.list([self.newest, self.older], &[]).encode())
+        self.replace_list(&self.list([self.newest, self.older], &[]), &[])
+    }
+
+    fn replace_list(&self, list: &SegmentsFile, removed: &[u64]) -> std::io::Result<()> {
+        let log = &self.core.log;
+        let removed = self.ranges(removed);
+        let violation = invariant::violation(list, self.files.shift, &removed, log.durable());
+        if let Some(what) = violation {
+            log.check_invariant(false, || what.clone());
+            return Err(std::io::Error::other(what));
+        }
+        self.files.replace_list(&list.encode())
     }
 
     /// The store's segment list, with two checkpoints (0 = none). Segments without a file hold

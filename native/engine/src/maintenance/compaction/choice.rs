@@ -44,6 +44,8 @@ pub(crate) enum Effort {
     Sparing,
     /// Nothing is being written and all segments are in memory, so less garbage is worth a round.
     Idle,
+    /// Like `Normal`, but takes every log segment: all live data is much less than one's file.
+    Dormant,
     /// Any garbage that can be removed.
     Everything,
     /// Turns this many bytes of the log into merged segments, which the cloud tier can take.
@@ -85,6 +87,9 @@ pub(super) fn choose(
             (by_garbage(stats, &usable, min_garbage, is_blocked), is_blocked)
         }
         Effort::Demote(bytes) => return round(coldest_of_log(stats, &usable, bytes)),
+        Effort::Dormant if usable.iter().any(|known| known.region == Region::Log) => {
+            return round(usable.into_iter().filter(|known| known.region == Region::Log).collect());
+        }
         effort => (by_benefit(stats, &usable, effort), false),
     };
     if !chosen.is_empty() {

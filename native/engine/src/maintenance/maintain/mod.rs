@@ -9,6 +9,7 @@ mod gather;
 mod idle;
 mod reclaim;
 mod release_pins;
+mod shrink;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -33,6 +34,7 @@ use crate::store::seal::seal;
 use crate::store::stats::Stats;
 use gather::Gather;
 use reclaim::{Manual, Reclaim};
+use shrink::Shrink;
 
 /// Time between two checks for due work.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -118,6 +120,7 @@ pub(crate) struct Worker {
     compactor: Compactor,
     reclaim: Reclaim,
     gather: Gather,
+    shrink: Shrink,
     manual: Option<Manual>,
     awaited_pin: Option<release_pins::AwaitedPin>,
     files: Arc<Files>,
@@ -305,6 +308,7 @@ impl Worker {
             unhinted: Vec::new(),
             reclaim: Reclaim::default(),
             gather: Gather::default(),
+            shrink: Shrink::default(),
             manual: None,
             awaited_pin: None,
             files: start.files,
@@ -364,6 +368,10 @@ impl Worker {
             self.unsealed.append(&mut self.unhinted);
         }
         if may_work || must_work || asked || ending {
+            let log = &self.shared.core.log;
+            if log.needs_opening_frame() && budget.affords_new_segment(0) {
+                log.request_opening_frame();
+            }
             self.seal_all();
         }
         if !merges.is_empty() {
@@ -535,6 +543,7 @@ impl Worker {
         let waiting = self.compactor.retired_bytes();
         let idle_delay = Duration::from_millis(core.tuning.checkpoint_idle_delay_ms);
         self.urgent
+            || self.is_release_due()
             || logged > self.checkpoint_bytes && replay > ratio * self.checkpoint_size()
             || self.reclaim.without_checkpoint.is_some_and(|at| time::since(at) > idle_delay)
             || waiting > self.checkpoint_bytes / 4

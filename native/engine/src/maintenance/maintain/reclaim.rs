@@ -156,8 +156,10 @@ impl Worker {
             return self.release().map_or(Progress::Prevented, |()| Progress::Worked);
         }
         if is_prevented {
+            self.files.growth.set_dormant(false);
             return Progress::Prevented;
         }
+        let is_dormant = self.shrink(budget);
         self.leave_large_garbage(budget);
         let all_fits = self.shared.core.residency.memory().all_fits.load(Ordering::Relaxed);
         let frees_memory = self.is_idle() && all_fits;
@@ -172,6 +174,7 @@ impl Worker {
             && budget.affords(tuning.slack_to_wait_bytes.max(budget.measured.stored));
         let effort = match budget.blocked() {
             _ if !budget.is_tight() && demand.is_over_limit => Effort::Normal,
+            _ if is_dormant => Effort::Dormant,
             _ if !budget.is_tight() && frees_memory => Effort::Idle,
             _ if !budget.is_tight() && may_spare => Effort::Sparing,
             _ if !budget.is_tight() && budget.affords(tuning.slack_to_wait_bytes) => {
@@ -242,7 +245,8 @@ impl Worker {
         let unsealed = states
             .iter()
             .filter(|state| state.summary.is_none() && is_in_log(log.segments.start(state.number)));
-        let is_sealing = unsealed.count() > 1 + self.failed_seals.len();
+        let is_sealing = unsealed.count() > 1 + self.failed_seals.len()
+            && (!log.needs_opening_frame() || budget.affords_new_segment(0));
         let disk = &self.disk;
         self.reclaim.awaited.take_if(|it| time::now() > it.1 || disk.level() >= it.0);
         let is_expected = is_sealing
@@ -273,7 +277,7 @@ impl Worker {
     }
 
     /// The open segment's number, span, used bytes and live data.
-    fn open_segment(&self) -> (u64, u32, u64, Share) {
+    pub(super) fn open_segment(&self) -> (u64, u32, u64, Share) {
         let core = &*self.shared.core;
         let (number, span, used) = core.log.open_segment();
         let state = core.log.segments.state(number);

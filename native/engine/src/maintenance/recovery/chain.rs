@@ -5,7 +5,7 @@ use super::inventory::SegmentFile;
 use crate::format::error::OpenError;
 use crate::format::record::View;
 use crate::format::record::frame::{self, BLOCK, Frame, HEADER, Term};
-use crate::format::record::hint::Frames;
+use crate::format::record::hint::{Frames, each_record};
 use crate::log::Mark;
 
 /// Chunk size in bytes for rewriting the last frame.
@@ -50,11 +50,15 @@ impl Chain {
         Chain { log_id, end, number, term, last_frame: None, last_header: None, committed: end }
     }
 
-    /// Takes the last frame's number and term from `mark`, if compaction has removed that frame.
-    pub(crate) fn number_from(&mut self, mark: &Mark) {
-        if self.number.is_none_or(|number| number < mark.number - 1) {
-            (self.number, self.term) = (Some(mark.number - 1), mark.term);
-        }
+    /// Whether the number of the last frame is known.
+    pub(crate) fn has_number(&self) -> bool {
+        self.number.is_some()
+    }
+
+    /// Sets the number and term of the last frame, if compaction has removed that frame.
+    pub(crate) fn set_last(&mut self, number: u64, term: Term) {
+        self.number = Some(number);
+        self.term = term;
     }
 
     /// Number of the last frame, or 0 if there is none, and its term.
@@ -108,6 +112,44 @@ impl Chain {
         }
     }
 
+    /// Follows `segments[at]`, which has these `bytes`. The `segments` are the log from the address
+    /// `begin` to its end.
+    pub(crate) fn follow_tail<'b>(
+        &mut self,
+        begin: u64,
+        (segments, at): (&[&SegmentFile], usize),
+        bytes: &'b [u8],
+        visit: impl FnMut(u64, &View<'b>),
+    ) -> Result<(), OpenError> {
+        let segment = segments[at];
+        if segment.start >= begin {
+            self.enter(segments[..at].last().copied(), segment)?;
+        } else {
+            self.verify_before(begin, segment, bytes)?;
+        }
+        self.frames(segment, bytes, visit);
+        if at + 1 == segments.len() { self.finish(segment, bytes) } else { Ok(()) }
+    }
+
+    /// Verifies the first segment's frames that precede the tail. The segment is served from memory
+    /// from now on, so its checksums are not checked again.
+    fn verify_before(
+        &self,
+        begin: u64,
+        segment: &SegmentFile,
+        bytes: &[u8],
+    ) -> Result<(), OpenError> {
+        let before = &bytes[..bytes.len().min((begin - segment.start) as usize)];
+        let frames = each_record(before, self.log_id, segment.start, |_, _| {});
+        if frames.end != begin {
+            return Err(segment.corrupt(frames.end, "a frame is missing or corrupt"));
+        }
+        if frames.last != 0 && frames.last != self.last().0 {
+            return Err(segment.corrupt(segment.start, "the frames do not match the checkpoint"));
+        }
+        Ok(())
+    }
+
     fn follows(&self, frame: &Frame) -> bool {
         self.number.is_none_or(|number| frame.number == number + 1) && frame.may_follow(self.term)
     }
@@ -134,7 +176,7 @@ impl Chain {
     /// corrupt.
     ///
     /// # Errors
-    /// The log is corrupt, or its end cannot be made durable.
+    /// The log is corrupt.
     pub(crate) fn finish(&self, last: &SegmentFile, bytes: &[u8]) -> Result<(), OpenError> {
         let mut address = self.end;
         while let Some(block) = bytes.get((address - last.start) as usize..)
@@ -148,8 +190,7 @@ impl Chain {
             }
             address += BLOCK;
         }
-        self.check_unreadable(last, bytes)?;
-        self.make_durable(last, bytes).map_err(OpenError::io("recover the end of", &last.path))
+        self.check_unreadable(last, bytes)
     }
 
     /// An unreadable block after the end is harmless, unless it may be part of the next frame: that
@@ -172,7 +213,7 @@ impl Chain {
     ///
     /// The start of a torn frame is wiped. Otherwise its remaining records, or identical ones
     /// written to the same place later, could make it valid again after the next crash.
-    fn make_durable(&self, last: &SegmentFile, bytes: &[u8]) -> std::io::Result<()> {
+    pub(crate) fn make_durable(&self, last: &SegmentFile, bytes: &[u8]) -> std::io::Result<()> {
         let to = (self.end - last.start) as usize;
         let from = self.last_frame.filter(|at| *at >= last.start);
         // A segment is created only once the previous one's frames are durable.

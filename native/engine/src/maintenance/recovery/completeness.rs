@@ -5,7 +5,7 @@ use crate::Lsn;
 use crate::base::io::{is_full, lacks_descriptors};
 use crate::format::error::OpenError;
 use crate::format::record::manifest::Manifest;
-use crate::format::version::{Format, write_manifest};
+use crate::format::version::Format;
 use crate::log::Files;
 use crate::log::extent::{EXTENT_FILE, Extent, Recorded, Shortfall};
 use crate::store::options::Options;
@@ -47,7 +47,7 @@ pub(super) fn record(
     (format, is_backup): (Format, bool),
 ) -> std::io::Result<()> {
     if is_backup {
-        match write_manifest(&*files.io, &files.dir, manifest, format) {
+        match files.write_manifest(manifest, format) {
             // The backup flag only requires that the extent file exists.
             Err(error) if is_full(&error) || lacks_descriptors(&error) => {}
             written => written?,

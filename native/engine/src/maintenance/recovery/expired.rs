@@ -42,7 +42,5 @@ fn has_expired(slot: Slot, marks: &Marks, segments: &Segments) -> bool {
         }
     }
     // An unreadable record stays, so that the corruption is reported when its key is used.
-    segments
-        .header_at(address)
-        .is_some_and(|header| header.end().is_over(marks.horizon(header.sequence)))
+    segments.header_at(address).is_some_and(|header| marks.cover(header.sequence, header.end()))
 }

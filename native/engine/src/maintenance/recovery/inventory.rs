@@ -30,6 +30,8 @@ pub(crate) struct SegmentFile {
     pub len: u64,
     /// From the segment list.
     pub summary: Option<Summary>,
+    /// It has a summary or a hint, and so takes no more frames.
+    pub is_sealed: bool,
     /// From the hint, if that matches the segment list; otherwise zeros.
     frames: Frames,
     /// Offset and error message of the first unreadable block. Set by [`SegmentFile::map`].
@@ -74,6 +76,8 @@ pub(crate) struct Inventory {
     pub list: Option<SegmentsFile>,
     /// Checkpoint files by id.
     pub checkpoints: Vec<u64>,
+    /// Empty segments that are to be removed from the end of the log, the last one first.
+    pub abandoned: Vec<u64>,
     /// Finished or unfinished files that a compaction or a checkpoint has left behind.
     leftovers: Vec<PathBuf>,
 }
@@ -96,6 +100,7 @@ impl Inventory {
             merged: Vec::new(),
             list,
             checkpoints: listing.checkpoints,
+            abandoned: Vec::new(),
             leftovers: Vec::new(),
         };
         for id in listing.log {
@@ -111,9 +116,15 @@ impl Inventory {
         for id in listing.merged {
             let number = MERGED >> files.shift | id;
             match listed.remove(&number) {
-                None => inventory.leftovers.push(files.path_of(number)),
+                // Without a list, a crash has preceded the first one, or it is lost. Copies of
+                // records do no harm in the first case, and deltas may need them in the second.
+                None if listing.list => inventory.leftovers.push(files.path_of(number)),
                 entry => inventory.merged.push(open_segment(files, number, entry)?),
             }
+        }
+        if !listing.list && inventory.log.is_empty() && !inventory.merged.is_empty() {
+            let what = "the file is missing, but the directory has merged segments".into();
+            return Err(OpenError::Corrupt { file: files.list_path(), offset: 0, what });
         }
         if let Some((&number, _)) = listed.first_key_value() {
             let (file, what) = (files.path_of(number), "the segment is missing".into());
@@ -127,6 +138,34 @@ impl Inventory {
         let kept = self.list.as_ref().map_or([0, 0], |list| [list.newest, list.older]);
         let old = self.checkpoints.iter().filter(|id| !kept.contains(id));
         self.leftovers.extend(old.map(|&id| files.checkpoint_path(id)));
+    }
+
+    /// Refuses a store with remote segments if it has no bucket to read them from.
+    pub(crate) fn verify_bucket(&self, files: &Files) -> Result<(), OpenError> {
+        let remote = self.merged.iter().find_map(|segment| RemoteFile::of(&*segment.file));
+        let Some(remote) = remote.filter(|_| files.cloud.is_none()) else { return Ok(()) };
+        Err(OpenError::Config(format!(
+            "{} has segments in the cloud tier, under {}, but no bucket is set. Set \
+             FERRICSTORE_CLOUD_TIER to that bucket. Without a local limit, they then come back to \
+             this disk",
+            files.dir.display(),
+            remote.prefix(),
+        )))
+    }
+
+    /// Takes the last segment out of the log.
+    pub(crate) fn abandon_last(&mut self) {
+        self.abandoned.extend(self.log.pop().map(|last| last.number));
+    }
+
+    /// The address up to which the log has files.
+    pub(crate) fn log_limit(&self) -> u64 {
+        self.log.last().map_or(0, |last| last.limit)
+    }
+
+    /// Whether compaction has removed a log segment before the last one.
+    pub(crate) fn has_gaps(&self) -> bool {
+        self.log.iter().map(|it| it.limit - it.start).sum::<u64>() < self.log_limit()
     }
 
     /// Removes the files that do not belong to the store.
@@ -188,15 +227,6 @@ fn open_segment(
     if is_stub(&block) {
         let remote = RemoteFile::open(file, &block, files.cloud.clone());
         let remote = remote.map_err(|what| corrupt(0, &what))?;
-        if files.cloud.is_none() {
-            return Err(OpenError::Config(format!(
-                "{} has segments in the cloud tier, under {}, but no bucket is set. Set \
-                 FERRICSTORE_CLOUD_TIER to that bucket. Without a local limit, they then come back \
-                 to this disk",
-                files.dir.display(),
-                remote.prefix(),
-            )));
-        }
         file = Arc::new(remote);
         len = file.len().map_err(OpenError::io("open", &path))?;
         block.resize(BLOCK as usize, 0);
@@ -228,7 +258,20 @@ fn open_segment(
     let len = len.min(limit - start);
     let frames = summary.and(hint).map(|hint| hint.frames).unwrap_or_default();
     let unreadable = OnceLock::new();
-    Ok(SegmentFile { number, header, path, file, start, limit, len, summary, frames, unreadable })
+    let is_sealed = summary.is_some() || hint.is_some();
+    Ok(SegmentFile {
+        number,
+        header,
+        path,
+        file,
+        start,
+        limit,
+        len,
+        summary,
+        is_sealed,
+        frames,
+        unreadable,
+    })
 }
 
 /// Checks that a log segment may follow `last`. Only compaction leaves gaps, and only below

@@ -1,18 +1,41 @@
 //! Loads a checkpoint.
 
 use std::collections::BTreeSet;
+use std::io::Result as IoResult;
 
 use super::inventory::{Inventory, SegmentFile};
-use super::log_end::CheckpointRange;
+use super::older_stores::CheckpointRange;
 use super::state::{Parts, State, in_parallel};
 use crate::base::deferred_free::DeferredFree;
-use crate::base::io::OpenMode;
+use crate::base::io::{OpenMode, is_full, lacks_descriptors};
+use crate::base::probe::{broken, mark};
 use crate::format::address::{MAX_LOG, POSITION_BITS, disk_record, position};
 use crate::format::record::manifest::Manifest;
+use crate::format::record::segments_file::SegmentsFile;
 use crate::keyspace::index::{IndexLoader, Slot};
 use crate::log::Files;
 use crate::maintenance::checkpoint::{FIRST_VERSION, Footer, SectionReader, read_footer};
 use crate::store::options::Options;
+
+/// Why a store is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// To open it.
+    Start,
+    /// To learn whether it would open. No index is built.
+    Validate,
+    /// The same for a start that cannot load a checkpoint, such as one with other shards.
+    ValidateRebuild,
+}
+
+/// The store that is read.
+#[derive(Clone, Copy)]
+pub(crate) struct Source<'a> {
+    pub files: &'a Files,
+    pub options: &'a Options,
+    pub manifest: &'a Manifest,
+    pub purpose: Purpose,
+}
 
 /// A checkpoint in memory.
 pub(crate) struct Loaded {
@@ -35,10 +58,8 @@ impl From<String> for Unusable {
 
 /// Loads checkpoint `id`.
 pub(crate) fn load(
-    files: &Files,
+    Source { files, options, manifest, purpose }: Source<'_>,
     inventory: &Inventory,
-    options: &Options,
-    manifest: &Manifest,
     deferred_free: &DeferredFree,
     id: u64,
 ) -> Result<Loaded, Unusable> {
@@ -49,7 +70,12 @@ pub(crate) fn load(
     let of = &footer.of;
     let range = Some(CheckpointRange { begin: of.mark, end: of.end });
     let unusable = |reason| Unusable { reason, range };
-    if footer.sections.len() != usize::from(options.shards) {
+    let has_other_shards = match purpose {
+        Purpose::Start => footer.sections.len() != usize::from(options.shards),
+        Purpose::Validate => false,
+        Purpose::ValidateRebuild => true,
+    };
+    if has_other_shards {
         return Err(unusable(format!("it was taken with {} shards", footer.sections.len())));
     }
     let known = KnownSegments::of(inventory, files.shift);
@@ -59,7 +85,7 @@ pub(crate) fn load(
         let blocks = SectionReader::new(&*file, *section);
         load_section(shard as u32, blocks, &known, deferred_free, |slots| {
             options.check_can_continue().map_err(|error| error.to_string())?;
-            adopt(slots, &footer, options)
+            adopt(slots, &footer, options).map(|()| purpose == Purpose::Start)
         })
     })
     .into_iter()
@@ -67,6 +93,28 @@ pub(crate) fn load(
     let mut state = State::new(parts.map_err(unusable)?, deferred_free.clone());
     (state.table, state.sequence) = (of.spaces.clone(), of.sequence);
     Ok(Loaded { footer, state })
+}
+
+/// Takes the checkpoints that were rejected in favor of `used` (0 = none) out of the store. The
+/// log may now continue in another place than they expect, and the next start could load them, for
+/// instance with the former number of shards. It would then miss the new frames.
+pub(super) fn discard_rejected(files: &Files, inventory: &Inventory, used: u64) -> IoResult<()> {
+    let Some(list) = inventory.list.as_ref().filter(|list| list.newest != used) else {
+        return Ok(());
+    };
+    if broken!("a rejected checkpoint is kept") {
+        return Ok(());
+    }
+    mark!("rejected checkpoint discarded");
+    match files.replace_list(&SegmentsFile { newest: used, older: 0, ..list.clone() }.encode()) {
+        Err(error) if is_full(&error) || lacks_descriptors(&error) => {
+            for id in [list.newest, list.older].into_iter().filter(|id| ![0, used].contains(id)) {
+                files.remove_if_there(&files.checkpoint_path(id))?;
+            }
+            files.sync_dir(&files.dir)
+        }
+        replaced => replaced,
+    }
 }
 
 /// Verifies that the checkpoint is of this store, and that the segments it refers to are present.
@@ -102,19 +150,22 @@ fn is_complete_from(inventory: &Inventory, begin: u64, shift: u32) -> bool {
         return false;
     }
     let limit = behind.clone().next_back().map_or(begin, |last| last.limit);
-    if limit < inventory.log_next() << shift {
+    if limit < inventory.log_next() << shift
+        && !broken!("the older checkpoint hides a compacted end")
+    {
         return false;
     }
     let pairs = behind.clone().zip(behind.skip(1));
     pairs.into_iter().all(|(one, next)| one.limit == next.start)
 }
 
+/// Loads a shard's tables, except those for which `adopt` returns false.
 fn load_section(
     shard: u32,
     mut blocks: SectionReader<'_>,
     known: &KnownSegments,
     deferred_free: &DeferredFree,
-    adopt: impl Fn(&mut [Slot]) -> Result<(), String>,
+    adopt: impl Fn(&mut [Slot]) -> Result<bool, String>,
 ) -> Result<Parts, String> {
     let mut parts = Parts::default();
     let mut current: Option<(u32, IndexLoader)> = None;
@@ -125,7 +176,9 @@ fn load_section(
         if !block.table.slots.iter().all(|slot| known.contains(disk_record(slot.address()))) {
             return Err("an entry points to no segment".into());
         }
-        adopt(&mut block.table.slots)?;
+        if !adopt(&mut block.table.slots)? {
+            continue;
+        }
         if current.as_ref().is_none_or(|(id, _)| *id != block.space) {
             finish_index(current.take(), &mut parts)?;
         }

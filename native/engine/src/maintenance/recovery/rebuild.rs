@@ -8,6 +8,7 @@ use ferric_runtime::random::HashMap;
 
 use super::chain::Chain;
 use super::inventory::{Inventory, SegmentFile};
+use super::load::{Purpose, Source};
 use super::prehashed::Prehashed;
 use super::state::{Parts, State};
 use crate::base::deferred_free::DeferredFree;
@@ -15,6 +16,7 @@ use crate::base::io::Mapping;
 use crate::format::address::{Region, disk_record};
 use crate::format::error::OpenError;
 use crate::format::record::hint::{Hint, each_record};
+use crate::format::record::manifest::Manifest;
 use crate::format::record::{Header, Kind};
 use crate::keyspace::index::{Index, Slot};
 use crate::log::expiry_mark;
@@ -52,11 +54,11 @@ struct Rebuild<'a> {
 /// # Errors
 /// Corruption anywhere but in a tail that a crash may have torn, or a failed read.
 pub(crate) fn rebuild(
+    Source { options, manifest, purpose, .. }: Source<'_>,
     inventory: &Inventory,
-    options: &Options,
-    (log_id, hash_seed): (u64, u64),
     deferred_free: &DeferredFree,
 ) -> Result<Rebuilt, OpenError> {
+    let Manifest { log_id, hash_seed, .. } = *manifest;
     let state =
         State::new((0..options.shards).map(|_| Parts::default()).collect(), deferred_free.clone());
     let hinted = HashMap::default();
@@ -65,7 +67,9 @@ pub(crate) fn rebuild(
         Rebuild { inventory, options, log_id, hash_seed, hinted, state, table_sequence, width };
     let (chain, last) = rebuild.follow_log()?;
     let mut from = 0;
-    while let Some(next) = rebuild.pass(from)? {
+    while purpose == Purpose::Start
+        && let Some(next) = rebuild.pass(from)?
+    {
         from = next;
     }
     Ok(Rebuilt { state: rebuild.state, chain, last })

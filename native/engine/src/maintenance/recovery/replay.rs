@@ -21,7 +21,6 @@ use crate::base::io::Mapping;
 use crate::format::address::{disk_record, is_in_log};
 use crate::format::error::OpenError;
 use crate::format::meta::End;
-use crate::format::record::hint::each_record;
 use crate::format::record::{Kind, View};
 use crate::keyspace::index::{Index, Slot, SlotPosition};
 use crate::log::{Segments, expiry_mark};
@@ -152,41 +151,12 @@ fn read_tail<'a>(
     chain: &mut Chain,
     dispatch: &mut Dispatch<'a, '_>,
 ) -> Result<(), OpenError> {
-    let mut previous = None;
-    for (segment, mapping) in &tail.segments {
+    let segments: Vec<&SegmentFile> = tail.segments.iter().map(|(segment, _)| *segment).collect();
+    for (at, (_, mapping)) in tail.segments.iter().enumerate() {
         context.options.check_can_continue()?;
-        if segment.start >= tail.begin {
-            chain.enter(previous, segment)?;
-        } else {
-            verify_before(tail.begin, segment, mapping, chain)?;
-        }
-        chain.frames(segment, mapping.as_slice(), |address, record| {
+        chain.follow_tail(tail.begin, (&segments, at), mapping.as_slice(), |address, record| {
             dispatch.record(context, address, record);
-        });
-        previous = Some(*segment);
-    }
-    match tail.segments.last() {
-        Some((last, mapping)) => chain.finish(last, mapping.as_slice()),
-        None => Ok(()),
-    }
-}
-
-/// Verifies the first segment's frames that precede the tail. The segment is served from memory
-/// from now on, so its checksums are not checked again.
-fn verify_before(
-    begin: u64,
-    segment: &SegmentFile,
-    mapping: &Mapping,
-    chain: &Chain,
-) -> Result<(), OpenError> {
-    let bytes = mapping.as_slice();
-    let before = &bytes[..bytes.len().min((begin - segment.start) as usize)];
-    let frames = each_record(before, chain.log_id, segment.start, |_, _| {});
-    if frames.end != begin {
-        return Err(segment.corrupt(frames.end, "a frame is missing or corrupt"));
-    }
-    if frames.last != 0 && frames.last != chain.last().0 {
-        return Err(segment.corrupt(segment.start, "the frames do not match the checkpoint"));
+        })?;
     }
     Ok(())
 }

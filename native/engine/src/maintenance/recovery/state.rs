@@ -70,18 +70,12 @@ impl State {
         }
     }
 
-    /// Builds the shards, with the keyspaces that exist at the end of the log.
+    /// The keyspaces that exist at the end of the log.
     ///
     /// # Errors
     /// The store has more keyspaces than configured, which would be unreachable, or its keyspace
     /// table is invalid.
-    pub(crate) fn finish(
-        self,
-        options: &Options,
-        shift: u32,
-        chunks: &Arc<Chunks>,
-        heap: &HeapGauge,
-    ) -> Result<Finished, String> {
+    pub(crate) fn verify_spaces(&self, options: &Options) -> Result<SpaceTable, String> {
         if self.unreadable {
             return Err("this version cannot read the store's database table".into());
         }
@@ -104,6 +98,21 @@ impl State {
         if self.parts.iter().any(beyond) {
             return Err(format!("the store has keys in more than {wanted} databases"));
         }
+        Ok(table)
+    }
+
+    /// Builds the shards.
+    ///
+    /// # Errors
+    /// As for [`State::verify_spaces`].
+    pub(crate) fn finish(
+        self,
+        options: &Options,
+        shift: u32,
+        chunks: &Arc<Chunks>,
+        heap: &HeapGauge,
+    ) -> Result<Finished, String> {
+        let table = self.verify_spaces(options)?;
         let ids: Vec<u32> = table.ids.iter().copied().chain(HIDDEN).collect();
         let deferred_free = &self.deferred_free;
         let entries = self.parts.iter().flat_map(Parts::values).map(Index::len).sum();

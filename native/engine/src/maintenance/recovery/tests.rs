@@ -333,3 +333,15 @@ fn repoint(core: &crate::store::core::Core, name: &str, address: u64) {
     live.moved((slot.address(), slot), (address, slot));
     index.set(place, slot.moved_to(address));
 }
+
+#[test]
+fn a_frame_whose_number_goes_back_is_not_written() {
+    let io = SimIo::new();
+    let engine = open(&io);
+    put(&engine, "a", Some("first"));
+    checkpoint(&engine);
+    engine.with_committer(|committer| committer.number -= 1);
+    let failure = engine.close().expect_err("no closing frame").to_string();
+    assert!(failure.contains("an invariant is violated: frame 1 at"), "{failure}");
+    assert_eq!(get(&open(&io), "a").as_deref(), Some("first"));
+}

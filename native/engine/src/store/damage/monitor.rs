@@ -12,6 +12,7 @@ use ferric_runtime::time;
 use super::inspection::{Inspection, check, names, own_name};
 use super::restore::restore_from_memory;
 use crate::Lsn;
+use crate::base::probe::broken;
 use crate::format::address::{ChainLocation, is_in_log};
 use crate::format::spaces::{PAGES, is_hidden};
 use crate::keyspace::chains::ColdValue;
@@ -72,7 +73,8 @@ impl CorruptionMonitor {
 
     /// Whether a checkpoint is due because of corruption. Clears the request.
     pub(crate) fn take_checkpoint_request(&mut self, core: &Core) -> bool {
-        self.checkpoint_after.take_if(|limit| core.log.durable() > *limit).is_some()
+        let is_early = broken!("a checkpoint begins in a corrupt segment");
+        self.checkpoint_after.take_if(|limit| core.log.durable() > *limit || is_early).is_some()
     }
 
     /// Does one bounded round of work.

@@ -136,6 +136,7 @@ fn enter(
 fn enter_broken(core: &Core, shard: &mut Shard, entry: &UnresolvedEntry, broken: Broken) {
     let Some((number, place, slot)) = entry.find(shard) else { return };
     let damage = entry.damage(core, &broken);
+    let has_expired = broken.has_expired(core.expiry_limit_ms());
     let newest = broken.newest.filter(|(key, _)| core.hash(key) == slot.hash());
     let Some((key, header)) = newest else {
         let Shard { spaces, live, .. } = shard;
@@ -143,10 +144,8 @@ fn enter_broken(core: &Core, shard: &mut Shard, entry: &UnresolvedEntry, broken:
         core.note_corrupt_value(shard, slot.address(), damage);
         return;
     };
-    // Compaction removes the records of an expired chain segment by segment, not always the newest
-    // first. Nothing else removes a segment that a chain uses.
     let end = header.end();
-    if end.at_ms != 0 && (broken.gone || end.is_over(core.expiry_limit_ms())) {
+    if has_expired {
         core.note_expired(number, &key, end);
         let Shard { spaces, live, .. } = shard;
         let space = &mut spaces[number];

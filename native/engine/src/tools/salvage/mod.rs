@@ -18,6 +18,7 @@ use super::families::Families;
 use super::inspect::{Inspection, inspect};
 use super::layout::{Layout, expect_store};
 use super::lost::{LostRecord, LostRecords};
+use super::prediction::predict_start;
 use super::progress::Meter;
 use super::repair::repair;
 use super::report::{ChangedKey, KeyLoss, SalvageReport};
@@ -66,6 +67,7 @@ pub fn salvage(
     let source = settings.source();
     let meter = Meter::new(&mut *settings.progress);
     let mut inspection = inspect(&source, dir, settings.memory, settings.clock.now_ms(), &meter)?;
+    predict_start(&io, dir, &mut inspection.report);
     let Some(mut layout) = inspection.layout.take() else {
         let what =
             format!("{}: cannot determine which store these segments belong to", dir.display());
@@ -346,7 +348,9 @@ impl Copier<'_, '_> {
                     if entries.len() >= max_entries {
                         keep_newest(&mut entries);
                     }
-                    let live = u64::from(seen.header.kind != Kind::Delete);
+                    let is_gone = seen.header.kind == Kind::Delete
+                        || self.inspection.marks.cover(seen.header.sequence, seen.header.end());
+                    let live = u64::from(!is_gone);
                     let order = seen.header.sequence << 1 | live;
                     let place = (number as u64) << OFFSET_BITS | offset;
                     entries.push(Entry { hash: seen.hash, order, place });

@@ -90,7 +90,7 @@ fn backup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             &path,
             files,
             attachments,
-            Box::new(move |outcome| done(outcome.map(drop))),
+            Box::new(move |outcome| done(outcome.and_then(expect_usable))),
         );
     })?;
     let stats = engine_stats(ctx);
@@ -109,6 +109,11 @@ fn backup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         )),
     }
     Ok(())
+}
+
+/// A backup that does not start is an error, although its files are kept for a salvage.
+fn expect_usable(summary: ferric_engine::BackupSummary) -> Result<(), String> {
+    if summary.refusal.is_some() { Err(summary.to_string()) } else { Ok(()) }
 }
 
 /// Parses the arguments of a command whose only option is `COUNT count`.
