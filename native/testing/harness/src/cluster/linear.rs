@@ -1,12 +1,11 @@
-//! Linearizability checker for one register: searches for an order of the operations that explains
-//! every reply.
-//!
-//! The search is that of Wing and Gong ("Testing and verifying concurrent objects", 1993): take any
-//! operation that began before the first reply among those not taken yet, if its reply fits;
-//! backtrack when none does. As Lowe proposed ("Testing for linearizability", 2017), visited states
-//! are memoized: the operations taken, and the value after them.
+//! Gives the history of one register to the linearizability checker of the crate `todc-utils`.
+//! Only the register's rules are defined here.
 
+use std::cell::Cell;
 use std::collections::HashSet;
+use std::rc::Rc;
+
+use todc_utils::{Action, History, Specification, WGLChecker};
 
 /// A request on the register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -39,54 +38,85 @@ pub(super) struct Operation {
 pub(super) enum Linearizability {
     /// The history is linearizable.
     Explained,
-    /// The history is not linearizable: no order explains more than this many replies.
-    Impossible(usize),
-    /// The search reached its state limit.
+    /// The history is not linearizable.
+    Impossible,
+    /// The search reached its limit.
     Undecided,
 }
 
-/// Limits the memoized states to about 100 MB.
-const MAX_STATES: usize = 1_000_000;
+/// The checker has no limit of its own. It keeps at most one state for each step that it is allowed,
+/// of two bytes per operation, so this is at most 350 MB.
+const MAX_STEPS: u64 = 500_000;
 
-/// Searches for a valid order of `operations`, on a register that is initially empty.
-pub(super) fn check(operations: &[Operation]) -> Linearizability {
-    let operations = relevant(operations);
-    let mut search = Search {
-        taken: vec![0; operations.len().div_ceil(64)],
-        value: None,
-        replies: 0,
-        operations: &operations,
-    };
-    let wanted = operations.iter().filter(|it| it.reply.is_some()).count();
-    // The operations taken so far, each with the value before it.
-    let mut path: Vec<(usize, Option<i64>)> = Vec::new();
-    let (mut seen, mut next, mut best) = (HashSet::new(), 0, 0);
-    while search.replies < wanted {
-        match search.candidate(next) {
-            Some(found) => {
-                let before = search.value;
-                search.take(found);
-                if seen.insert((search.taken.clone(), search.value)) {
-                    path.push((found, before));
-                    (next, best) = (0, best.max(search.replies));
-                    if seen.len() > MAX_STATES {
-                        return Linearizability::Undecided;
-                    }
-                } else {
-                    search.undo(found, before);
-                    next = search.next_after(found);
-                }
-            }
-            None => {
-                let Some((last, before)) = path.pop() else {
-                    return Linearizability::Impossible(best);
-                };
-                search.undo(last, before);
-                next = search.next_after(last);
-            }
-        }
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+struct Register {
+    value: Option<i64>,
+    /// How many of the unanswered increments have taken effect.
+    unanswered_increments: usize,
+}
+
+#[derive(Clone, Debug)]
+struct Step {
+    operation: Operation,
+    /// For an unanswered increment: how many others were sent before it. They are interchangeable,
+    /// so only this one of their orders needs to be tried.
+    rank: Option<usize>,
+    steps_left: Rc<Cell<u64>>,
+}
+
+impl Specification for Register {
+    type State = Register;
+    type Operation = Step;
+
+    fn init() -> Register {
+        Register::default()
     }
-    Linearizability::Explained
+
+    fn apply(step: &Step, before: &Register) -> (bool, Register) {
+        let value = match step.operation.request {
+            Request::Get => before.value,
+            Request::Set(value) => Some(value),
+            Request::Increment => Some(before.value.unwrap_or(0) + 1),
+        };
+        let is_allowed = step.operation.reply.is_none_or(|(_, replied)| replied == value)
+            && step.rank.is_none_or(|rank| rank == before.unanswered_increments)
+            && step.steps_left.get() > 0;
+        step.steps_left.update(|left| left - u64::from(is_allowed));
+        let unanswered_increments = before.unanswered_increments + usize::from(step.rank.is_some());
+        (is_allowed, Register { value, unanswered_increments })
+    }
+}
+
+/// Checks the operations on a register that is initially empty.
+pub(super) fn check(operations: &[Operation]) -> Linearizability {
+    check_within(operations, MAX_STEPS)
+}
+
+fn check_within(operations: &[Operation], max_steps: u64) -> Linearizability {
+    let steps_left = Rc::new(Cell::new(max_steps));
+    let mut ranks = 0..;
+    let mut events = Vec::new();
+    // Each operation is a process of its own, because a client goes on after an unanswered one.
+    for (process, operation) in relevant(operations).into_iter().enumerate() {
+        let is_ranked = operation.reply.is_none() && operation.request == Request::Increment;
+        let rank = if is_ranked { ranks.next() } else { None };
+        let step = Step { operation, rank, steps_left: Rc::clone(&steps_left) };
+        // To take effect after all others is the same as never.
+        let ended = operation.reply.map_or(u64::MAX, |(at, _)| at);
+        events.push((operation.sent, (process, Action::Call(step.clone()))));
+        events.push((ended, (process, Action::Response(step))));
+    }
+    // Operations that touch count as concurrent.
+    events.sort_by_key(|(at, (_, action))| (*at, matches!(action, Action::Response(_))));
+    let actions: Vec<_> = events.into_iter().map(|(_, action)| action).collect();
+    if actions.is_empty() || WGLChecker::<Register>::is_linearizable(History::from_actions(actions))
+    {
+        Linearizability::Explained
+    } else if steps_left.get() == 0 {
+        Linearizability::Undecided
+    } else {
+        Linearizability::Impossible
+    }
 }
 
 /// The operations sorted by send time, without unanswered reads and without unanswered sets that no
@@ -105,72 +135,21 @@ fn relevant(operations: &[Operation]) -> Vec<Operation> {
     relevant
 }
 
-struct Search<'o> {
-    operations: &'o [Operation],
-    /// A bit for each operation.
-    taken: Vec<u64>,
-    value: Option<i64>,
-    /// Number of taken operations that have a reply.
-    replies: usize,
-}
-
-impl Search<'_> {
-    /// The first operation from `start` on that may come next.
-    fn candidate(&self, start: usize) -> Option<usize> {
-        let mut first_reply = u64::MAX;
-        let mut increments_in_doubt = false;
-        for (index, operation) in self.operations.iter().enumerate() {
-            if operation.sent > first_reply {
-                return None;
-            }
-            if self.taken[index / 64] >> (index % 64) & 1 == 1 {
-                continue;
-            }
-            // Unanswered increments are interchangeable, so only the earliest is tried.
-            let is_in_doubt = operation.reply.is_none() && operation.request == Request::Increment;
-            let stands_behind = is_in_doubt && increments_in_doubt;
-            increments_in_doubt |= is_in_doubt;
-            if index >= start && !stands_behind && self.fits(operation) {
-                return Some(index);
-            }
-            first_reply = first_reply.min(operation.reply.map_or(u64::MAX, |(at, _)| at));
-        }
-        None
-    }
-
-    /// The index at which the search resumes after operation `index` led to a dead end. A read that
-    /// fits changes nothing, so if no order exists after it, none exists without it.
-    fn next_after(&self, index: usize) -> usize {
-        if self.operations[index].request == Request::Get {
-            self.operations.len()
-        } else {
-            index + 1
-        }
-    }
-
-    fn fits(&self, operation: &Operation) -> bool {
-        operation.reply.is_none_or(|(_, value)| value == self.after(operation.request))
-    }
-
-    fn after(&self, request: Request) -> Option<i64> {
-        match request {
-            Request::Get => self.value,
-            Request::Set(value) => Some(value),
-            Request::Increment => Some(self.value.unwrap_or(0) + 1),
-        }
-    }
-
-    fn take(&mut self, index: usize) {
-        self.value = self.after(self.operations[index].request);
-        self.taken[index / 64] |= 1 << (index % 64);
-        self.replies += usize::from(self.operations[index].reply.is_some());
-    }
-
-    fn undo(&mut self, index: usize, value: Option<i64>) {
-        self.value = value;
-        self.taken[index / 64] &= !(1 << (index % 64));
-        self.replies -= usize::from(self.operations[index].reply.is_some());
-    }
+/// The history in which one read returns a value that had just been overwritten when the read was
+/// sent. No value is written twice, so it is not linearizable. `None` if no read follows two writes.
+pub(super) fn with_stale_read(operations: &[Operation]) -> Option<Vec<Operation>> {
+    let last_write_before = |time: u64| {
+        let writes = operations.iter().filter(|it| it.request != Request::Get);
+        writes.filter(|it| it.reply.is_some_and(|(at, _)| at < time)).max_by_key(|it| it.sent)
+    };
+    let reads = operations.iter().enumerate().filter(|(_, it)| it.request == Request::Get);
+    let (index, reply) = reads.rev().find_map(|(index, read)| {
+        let overwritten = last_write_before(last_write_before(read.sent)?.sent)?;
+        Some((index, (read.reply?.0, overwritten.reply?.1)))
+    })?;
+    let mut changed = operations.to_vec();
+    changed[index].reply = Some(reply);
+    Some(changed)
 }
 
 /// The operations as text, for diagnosing a failure.
@@ -212,18 +191,18 @@ mod tests {
     #[test]
     fn a_stale_read_is_noticed() {
         let set = answered(Set(STEP), 0, 10, STEP);
-        assert_eq!(check(&[set, answered(Get, 11, 12, None)]), Linearizability::Impossible(1));
+        assert_eq!(check(&[set, answered(Get, 11, 12, None)]), Linearizability::Impossible);
         // One client reads the new value, and another later reads the old one.
         let reads = [answered(Get, 1, 2, STEP), answered(Get, 3, 4, None)];
-        assert!(matches!(check(&[set, reads[0], reads[1]]), Linearizability::Impossible(_)));
+        assert_eq!(check(&[set, reads[0], reads[1]]), Linearizability::Impossible);
     }
 
     #[test]
     fn an_increment_is_neither_lost_nor_done_twice() {
         let twice = [answered(Increment, 0, 1, 1), answered(Get, 2, 3, 2)];
-        assert!(matches!(check(&twice), Linearizability::Impossible(_)));
+        assert_eq!(check(&twice), Linearizability::Impossible);
         let lost = [answered(Increment, 0, 1, 1), answered(Increment, 2, 3, 1)];
-        assert!(matches!(check(&lost), Linearizability::Impossible(_)));
+        assert_eq!(check(&lost), Linearizability::Impossible);
     }
 
     #[test]
@@ -232,12 +211,19 @@ mod tests {
         let read = |value: Option<i64>, at| answered(Get, at, at + 1, value);
         assert_eq!(check(&[maybe, read(None, 5)]), Linearizability::Explained);
         assert_eq!(check(&[maybe, read(None, 5), read(Some(1), 7)]), Linearizability::Explained);
-        assert!(matches!(check(&[maybe, read(Some(2), 5)]), Linearizability::Impossible(_)));
+        assert_eq!(check(&[maybe, read(Some(2), 5)]), Linearizability::Impossible);
         assert_eq!(check(&[maybe, maybe, read(Some(2), 5)]), Linearizability::Explained);
         let [set, other] = [unanswered(Set(STEP), 0), answered(Set(2 * STEP), 1, 2, 2 * STEP)];
         assert_eq!(check(&[set, other, read(Some(STEP), 5)]), Linearizability::Explained);
         let back = [set, read(Some(STEP), 3), other, read(Some(2 * STEP), 5), read(Some(STEP), 7)];
-        assert!(matches!(check(&back), Linearizability::Impossible(_)));
+        assert_eq!(check(&back), Linearizability::Impossible);
+    }
+
+    #[test]
+    fn a_search_that_reaches_its_limit_gives_no_verdict() {
+        let history = [answered(Increment, 0, 1, 1), answered(Get, 2, 3, 1)];
+        assert_eq!(check_within(&history, 1), Linearizability::Undecided);
+        assert_eq!(check_within(&history, 2), Linearizability::Explained);
     }
 
     /// A sequential history whose operations are stretched to overlap is always linearizable.
@@ -263,6 +249,8 @@ mod tests {
                 operations.push(Operation { request, sent, reply });
             }
             assert_eq!(check(&operations), Linearizability::Explained);
+            let stale = with_stale_read(&operations[..50]).expect("a read follows two writes");
+            assert_eq!(check(&stale), Linearizability::Impossible);
         }
     }
 }

@@ -9,7 +9,7 @@ use ferric_resp::Value;
 
 use super::Clock;
 use super::caller::{Answer, Caller};
-use super::linear::{Linearizability, Operation, Request, STEP, check, describe};
+use super::linear::{Linearizability, Operation, Request, STEP, check, describe, with_stale_read};
 use crate::rng::Rng;
 
 /// Operations on one register.
@@ -104,12 +104,14 @@ fn value(request: Request, mut replies: Vec<Value>) -> Result<Option<i64>, Strin
 pub(super) struct Checked {
     pub(super) registers: usize,
     pub(super) undecided: usize,
+    /// Whether the checker has rejected one of the histories with a stale read put in.
+    pub(super) has_rejected_control: bool,
 }
 
 /// Checks each register for linearizability. A failing register's history is written to `dir`.
 ///
 /// # Errors
-/// A register is not linearizable.
+/// A register is not linearizable, or the checker overlooks a stale read that is put in.
 pub(super) fn explain(mut history: History, dir: &Path) -> Result<Checked, String> {
     history.sort_by_key(|(register, _)| *register);
     let mut checked = Checked::default();
@@ -118,14 +120,21 @@ pub(super) fn explain(mut history: History, dir: &Path) -> Result<Checked, Strin
         let operations: Vec<Operation> = group.iter().map(|(_, operation)| *operation).collect();
         checked.registers += 1;
         match check(&operations) {
-            Linearizability::Explained => {}
+            Linearizability::Explained if checked.has_rejected_control => {}
+            Linearizability::Explained => {
+                let verdict = with_stale_read(&operations).map(|control| check(&control));
+                if verdict == Some(Linearizability::Explained) {
+                    return Err(format!("the checker accepts a stale read of register {register}"));
+                }
+                checked.has_rejected_control = verdict == Some(Linearizability::Impossible);
+            }
             Linearizability::Undecided => checked.undecided += 1,
-            Linearizability::Impossible(explained) => {
+            Linearizability::Impossible => {
                 let path = dir.join(format!("register-{register}"));
                 // The error names the keys even if this write fails.
                 let _ = fs::write(&path, describe(&operations));
                 return Err(format!(
-                    "{}: no order of {} operations explains more than {explained} replies; they are in {}",
+                    "{}: no order of {} operations explains their replies; they are in {}",
                     keys(register).join(" "),
                     operations.len(),
                     path.display()

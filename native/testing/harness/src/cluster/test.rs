@@ -74,6 +74,10 @@ pub fn run(plan: &Plan, network: Network, dir: &Path, rng: &mut Rng) -> Result<(
     let addresses = nodes.addresses();
     let clients = (0..plan.clients).map(|number| Client::new(number, &addresses, rng));
     let mut clients: Vec<Client> = clients.collect();
+    // With `async`, a write is acknowledged before a follower can know of it.
+    for client in clients.iter_mut().skip(1).step_by(2) {
+        client.caller.reads_followers = plan.durability != "async";
+    }
     let mut faults = Faults::new(&plan.kinds, rng.fork());
     let end = Instant::now() + plan.time;
     while Instant::now() < end {
@@ -131,12 +135,15 @@ pub(super) fn check(nodes: &mut Nodes, clients: &mut [Client], dir: &Path) -> Re
         checked.map_err(|why| Failure::Broken(format!("{key}: {why}")))?;
     }
     let history = clients.iter_mut().flat_map(|client| client.registers.drain(..)).collect();
-    let registers::Checked { registers, undecided } =
+    let registers::Checked { registers, undecided, has_rejected_control } =
         registers::explain(history, dir).map_err(Failure::Broken)?;
     let keys = check_keys(clients)?;
     println!(
         "           {lists} lists of {elements} elements, {registers} registers ({undecided} undecided), {keys} keys"
     );
+    if has_rejected_control {
+        println!("           a stale read that was put into the history is rejected");
+    }
     Ok(())
 }
 
