@@ -8,6 +8,7 @@
 mod balance;
 mod cursor;
 mod driver;
+mod invariants;
 mod knowledge;
 mod leader;
 mod map;
@@ -27,6 +28,7 @@ pub use driver::{
     Answer, Decision, Driver, Follower, Limits, Parent, RecordSummary, Response,
     has_enough_responses,
 };
+pub use invariants::{Cause, Violation};
 pub use knowledge::{ANNOUNCEMENT_INTERVAL_MS, Knowledge, Loss, Receipt, Reminder};
 pub use leader::{Batch, CopyError, Leader, Stage};
 pub use map::{Group, GroupId, MAX_GROUPS, Map, Member, Owners, Retired};

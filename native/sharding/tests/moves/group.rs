@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ferric_fields::{Reader, Writer};
 use ferric_sharding::{
-    Batch, Change, CopyError, Group, GroupId, Incoming, Knowledge, Leader, Map, Move, MoveChange,
-    MoveId, Mover, Receiver, Record, SlotSet, Stage,
+    Batch, Cause, Change, CopyError, Group, GroupId, Incoming, Knowledge, Leader, Map, Move,
+    MoveChange, MoveId, Mover, Receiver, Record, SlotSet, Stage,
 };
 
 use crate::world::Broken;
@@ -148,6 +148,9 @@ impl Host<'_> {
     }
 
     fn write_record(&mut self, event: &'static str, record: Record) -> Result<Record, String> {
+        if self.broken.is_none() {
+            assert_eq!(self.view().record.check_successor(&record, Cause::Step), Ok(()));
+        }
         self.write(event, |store| store.record = record.clone())?;
         self.memory.install(&record);
         Ok(record)

@@ -7,7 +7,7 @@
 use std::rc::Rc;
 
 use fastrand::Rng;
-use ferric_sharding::{ANNOUNCEMENT_INTERVAL_MS, Knowledge, Map, Record};
+use ferric_sharding::{ANNOUNCEMENT_INTERVAL_MS, Cause, Knowledge, Map, Record};
 
 use super::Run;
 use super::broken::Broken;
@@ -199,6 +199,12 @@ impl Run {
             true => knowledge.record().and_then(|record| record.corrected_by(&knowledge.map)),
             false => knowledge.correction(name),
         };
+        let stored = knowledge.record().expect("it is readable");
+        let lost = stored.predates(&before.map, name);
+        let replacement = lost.map(|group| Record::replacing(current.family, group));
+        for next in correction.iter().chain(&replacement) {
+            stored.check_successor(next, Cause::Correction).map_err(|it| it.to_string())?;
+        }
         if knowledge.loss(name).is_some() {
             // `cluster meet --force`
             let mut group = before.map.group(current.id()).expect("it is mapped").clone();

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use ferric_sharding::{Change, Map, Record, Trim};
+use ferric_sharding::{Cause, Change, Map, Record, Trim};
 
 use super::Run;
 use super::broken::Broken;
@@ -178,6 +178,7 @@ impl Run {
                 leader.describe_at = now + DESCRIBE_MS;
                 self.describe(at, &committed);
                 if let Some(record) = committed.corrected_by(&self.servers[at].maps.map) {
+                    assert_eq!(committed.check_successor(&record, Cause::Correction), Ok(()));
                     self.write_record(at, record);
                 }
             }
@@ -203,6 +204,7 @@ impl Run {
     pub fn change(&mut self, at: usize, change: Change) -> bool {
         let leader = self.leader(at);
         let Ok(record) = leader.record.apply(change, &leader.name) else { return false };
+        assert_eq!(leader.record.check_successor(&record, Cause::Step), Ok(()));
         if record != *leader.record {
             self.write_record(at, record);
         }

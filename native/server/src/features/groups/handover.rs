@@ -1,7 +1,7 @@
 //! The moment at which a move's slots change their owner: the pause and the handover on the source,
 //! and taking the slots on the target.
 
-use ferric_sharding::{Change, GroupId, MoveChange, MoveId, Record, Seal, SlotSet};
+use ferric_sharding::{Cause, Change, GroupId, MoveChange, MoveId, Record, Seal, SlotSet};
 
 use super::record::{commit_record_with, freeze, refresh_record};
 use crate::base::clock::steady_ms;
@@ -31,8 +31,15 @@ pub(super) fn hand_over(server: &Server, id: MoveId, seal: Seal) -> Result<Recor
     // A new leadership ends a pause.
     let outgoing = before.outgoing.as_ref().filter(|_| server.groups().routes.load().is_paused);
     let outgoing = outgoing.ok_or("the leader has changed")?;
-    let record =
-        commit(server, after, id, (before.id, outgoing.target), &outgoing.slots, first_cursor)?;
+    let record = commit(
+        server,
+        &before,
+        after,
+        id,
+        (before.id, outgoing.target),
+        &outgoing.slots,
+        first_cursor,
+    )?;
     log::info!("group {} now owns the slots {}", outgoing.target, outgoing.slots);
     Ok(record)
 }
@@ -47,7 +54,7 @@ pub(super) fn take_slots(
     // Only readers of the feed have to wait, so that none passes the position of the event.
     change_routes(server, |sources| sources.knowledge.paused.replace(SlotSet::default()).is_none());
     let groups = (incoming.source, before.id);
-    let record = commit(server, after, incoming.id, groups, &incoming.slots, Vec::new());
+    let record = commit(server, before, after, incoming.id, groups, &incoming.slots, Vec::new());
     resume_slots(server);
     server.field_expiry().request_scan();
     record.inspect(|_| log::info!("this group now serves the slots {}", incoming.slots))
@@ -56,6 +63,7 @@ pub(super) fn take_slots(
 /// Commits the record together with the event for the change feed.
 fn commit(
     server: &Server,
+    before: &Record,
     record: Record,
     id: MoveId,
     (source, target): (GroupId, GroupId),
@@ -77,5 +85,6 @@ fn commit(
         first_cursor,
     };
     let list = server.with_access(|access| handovers::list_with(access, &handover));
-    commit_record_with(server, record, Some((handovers::KEY, &list.map_err(explain)?)))
+    let list = list.map_err(explain)?;
+    commit_record_with(server, before, record, Cause::Step, Some((handovers::KEY, &list)))
 }

@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 
-use ferric_sharding::{GroupId, Map, Record};
+use ferric_sharding::{Cause, GroupId, Map, Record};
 
 use super::correct_record_with;
 use super::record::{commit_record, group_record, refresh_record};
@@ -82,9 +82,10 @@ pub fn group_to_replace(server: &Server, map: &Map) -> Result<GroupId, String> {
 /// This node is not the leader, or the other belongs to an unrelated cluster.
 pub fn take_over_group(server: &Server, map: &Map, users: &Items) -> Result<(), String> {
     let _changing = server.groups().changing.lock();
-    if let Some(lost) = refresh_record(server)?.predates(map, server.node_name()) {
+    let before = refresh_record(server)?;
+    if let Some(lost) = before.predates(map, server.node_name()) {
         copy_cluster_catalog(server, users)?;
-        commit_record(server, Record::replacing(map.family, lost))?;
+        commit_record(server, &before, Record::replacing(map.family, lost), Cause::Correction)?;
     }
     merge_group_map(server, map)?;
     correct_record_with(server, true)?;

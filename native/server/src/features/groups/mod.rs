@@ -12,7 +12,7 @@ pub(crate) mod start;
 pub(crate) mod survey;
 pub(crate) mod trim;
 
-use ferric_sharding::Record;
+use ferric_sharding::{Cause, Record};
 
 use crate::node::catalog::copied::copy_first_catalog;
 use crate::node::catalog::libraries::copy_first_libraries;
@@ -86,5 +86,5 @@ fn correct_record_with(server: &Server, accepts_loss: bool) -> Result<Record, St
         corrected.slots,
         deleted.unwrap_or_default()
     );
-    commit_record(server, corrected)
+    commit_record(server, &record, corrected, Cause::Correction)
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ferric_engine::Op;
 use ferric_runtime::{thread, time};
-use ferric_sharding::{Change, Knowledge, MAX_GROUPS, MoveChange, Record, Split};
+use ferric_sharding::{Cause, Change, Knowledge, MAX_GROUPS, MoveChange, Record, Split};
 use ferric_values::string;
 
 use super::feed::note_split_in_feed;
@@ -119,7 +119,7 @@ pub fn change_group(server: &Server, change: Change) -> Result<Record, String> {
     }
     note_split_in_feed(server, &before, &after)?;
     // If this fails, slots stay frozen until the next refresh finds what has been committed.
-    commit_record(server, after)
+    commit_record(server, &before, after, Cause::Step)
 }
 
 /// Checks what the record alone does not show.
@@ -202,17 +202,34 @@ pub(super) fn freeze(server: &Server, stop: impl FnOnce(&mut Knowledge)) -> bool
     true
 }
 
-/// The caller holds `changing`.
-pub(super) fn commit_record(server: &Server, record: Record) -> Result<Record, String> {
-    commit_record_with(server, record, None)
+/// Replaces `before`, which the caller has read while holding `changing`.
+pub(super) fn commit_record(
+    server: &Server,
+    before: &Record,
+    record: Record,
+    cause: Cause,
+) -> Result<Record, String> {
+    commit_record_with(server, before, record, cause, None)
 }
 
 /// Also puts another reserved key, in the same write.
 pub(super) fn commit_record_with(
     server: &Server,
+    before: &Record,
     record: Record,
+    cause: Cause,
     other: Option<(&[u8], &[u8])>,
 ) -> Result<Record, String> {
+    // The stored record is still right, so only this write is refused, and the group keeps serving.
+    before.check_successor(&record, cause).map_err(|violation| {
+        let refusal = format!(
+            "{violation}. Group {} keeps its slots as they are. Abort its move or split, if it has \
+             one, and report this bug",
+            before.id
+        );
+        log::error!("{refusal}. Stored: {before:?}. Refused: {record:?}");
+        refusal
+    })?;
     let value = record.encode();
     let written = server.with_access(|access| {
         let put = |(name, value)| Op::Put {

@@ -129,7 +129,7 @@ fn log_error(error: FeedError) -> CopyError {
 }
 
 /// Records of `ONCE` do not name their slot, so all of them are copied, as in a split.
-fn is_moving(slots: &SlotSet, reserved_space: u16, space: u16, key: &[u8]) -> bool {
+pub(super) fn is_moving(slots: &SlotSet, reserved_space: u16, space: u16, key: &[u8]) -> bool {
     if space == reserved_space {
         key.starts_with(ONCE_PREFIX)
     } else {

@@ -8,9 +8,10 @@ use ferric_engine::{Access, Key, Meta, NumberedPage, Op, PageImport};
 use ferric_fields::{Reader, Writer};
 use ferric_runtime::random::HashMap;
 use ferric_runtime::{thread, time};
-use ferric_sharding::{CopyError, Incoming, MoveId};
+use ferric_sharding::{CopyError, Incoming, MoveId, SlotSet};
 use ferric_values::string;
 
+use super::export::is_moving;
 use super::operation::{Name, Operation, encode_names};
 use super::{check_session, with_patience};
 use crate::base::clock::wall_clock_us;
@@ -44,6 +45,7 @@ struct Progress {
 
 pub(super) struct Import {
     leadership: u64,
+    slots: SlotSet,
     progress: Progress,
     /// The beginning of an operation that a batch has cut off.
     tail: Vec<u8>,
@@ -102,6 +104,7 @@ impl Import {
         let (tail, image, versions, outdated, consumers) = Default::default();
         let import = Import {
             leadership,
+            slots: incoming.slots.clone(),
             progress,
             tail,
             pages: None,
@@ -137,6 +140,31 @@ impl Import {
         Ok(())
     }
 
+    /// A key of another slot could overwrite one that this group owns.
+    fn check_slots(&self, server: &Server, operations: &[Operation<'_>]) -> Result<(), String> {
+        let reserved_space = server.engine().reserved_space();
+        let is_foreign = |operation: &Operation<'_>| match *operation {
+            Operation::Put { space, key, .. }
+            | Operation::Delete { space, key }
+            | Operation::PutLarge { space, key, .. }
+            | Operation::Change { space, key, .. } => {
+                // `apply_next` reports a key space that this group lacks.
+                space <= reserved_space && !is_moving(&self.slots, reserved_space, space, key)
+            }
+            _ => false,
+        };
+        if !operations.iter().any(is_foreign) {
+            return Ok(());
+        }
+        let refusal = format!(
+            "an invariant is violated: a move writes only keys of its slots, {}. The batch is refused. \
+             Run `cluster move --abort`, and report this bug",
+            self.slots
+        );
+        log::error!("{refusal}");
+        Err(refusal)
+    }
+
     /// Returns the keys that have to be sent whole.
     pub(super) fn apply(&mut self, server: &Server, data: &[u8]) -> Result<Vec<u8>, CopyError> {
         // No key may arrive once the move has ended, and its trim has begun.
@@ -156,6 +184,7 @@ impl Import {
         };
         let mut rest = &bytes[..];
         let operations: Vec<_> = std::iter::from_fn(|| Operation::take(&mut rest)).collect();
+        self.check_slots(server, &operations)?;
         let (mut done, mut rejected) = (0, Vec::new());
         while done < operations.len() {
             let end = operations.len().min(done + STEP_OPERATIONS);

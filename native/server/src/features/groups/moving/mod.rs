@@ -16,8 +16,8 @@ use ferric_runtime::random::random_u64;
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::time;
 use ferric_sharding::{
-    Action, Batch, Change, CopyError, GroupId, Incoming, Leader, Map, Move, MoveChange, Mover,
-    Receiver, Record, Reply, Request, SlotSet,
+    Action, Batch, Cause, Change, CopyError, GroupId, Incoming, Leader, Map, Move, MoveChange,
+    Mover, Receiver, Record, Reply, Request, SlotSet,
 };
 
 use super::correct_record;
@@ -184,7 +184,8 @@ impl Leader for Host<'_> {
 
     fn confirm(&mut self) -> Result<(), String> {
         let _changing = self.server.groups().changing.lock();
-        commit_record(self.server, refresh_record(self.server)?).map(drop)
+        let record = refresh_record(self.server)?;
+        commit_record(self.server, &record, record.clone(), Cause::Step).map(drop)
     }
 
     fn is_retired(&self, group: GroupId) -> bool {

@@ -544,3 +544,44 @@ fn the_backlog_includes_what_was_logged_since_the_last_round() {
     let stage = next(source).stage;
     assert!(matches!(stage, ferric_sharding::Stage::CatchingUp(100_000..)), "{stage:?}");
 }
+
+#[test]
+fn a_record_that_drops_slots_is_not_stored_and_the_group_goes_on() {
+    let mut pair = Pair::new();
+    let before = pair.record(0);
+    let slots = before.slots.without(&UPPER.parse().expect("slots"));
+    let broken = Record { slots, epoch: before.epoch + 1, ..before.clone() };
+    let refusal = commit_record(&pair.stores[0].server, &before, broken, Cause::Step);
+    assert!(refusal.is_err_and(|why| why.contains("loses only slots that it hands over")));
+    assert_eq!(pair.record(0), before);
+
+    pair.stores[0].ask("SET {a}key 1");
+    pair.begin(0);
+    pair.finish(0, |_| {});
+    assert_eq!(pair.stores[1].ask("EXISTS {a}key"), Value::Integer(1));
+}
+
+#[test]
+fn a_batch_with_a_key_outside_the_move_is_refused_whole() {
+    let mut pair = Pair::new();
+    pair.begin(0);
+    let incoming = loop {
+        match pair.record(1).incoming {
+            Some(incoming) => break incoming,
+            None => pair.step(0),
+        }
+    };
+    let target = &pair.stores[1].server;
+    let (mut import, _) = Import::open(target, &incoming).expect("it receives");
+    let meta = ferric_values::string::meta(0);
+    for (space, foreign) in [(0, &b"{b}key"[..]), (target.engine().reserved_space(), stored::KEY)] {
+        let mut batch = ferric_fields::Writer::default();
+        batch.bytes(b"");
+        for (space, key) in [(0, &b"{a}key"[..]), (space, foreign)] {
+            operation::Operation::Put { space, key, meta, image: b"x" }.write(&mut batch);
+        }
+        let refusal = import.apply(target, &batch.finish());
+        assert!(format!("{refusal:?}").contains("only keys of its slots"), "{refusal:?}");
+        assert_eq!(target.engine().enter(0).len(0), 0);
+    }
+}
