@@ -97,6 +97,17 @@ pub enum MemberError {
     /// The file has no space for this many members, or for this long a name.
     #[error("{NAME} cannot hold {0}")]
     TooLarge(&'static str),
+    /// The write would let this node vote twice in a term. Only a bug can cause that.
+    #[error(
+        "an invariant is violated: a node never lowers its term or changes its vote, but {stored:?} in \
+         {NAME} was to become {refused:?}"
+    )]
+    Regression {
+        /// What the file has, and keeps.
+        stored: TermAndVote,
+        /// What was to be written.
+        refused: TermAndVote,
+    },
 }
 
 /// The store's directory for the data directory `dir`: a subdirectory for a cluster node, otherwise
@@ -214,7 +225,8 @@ impl MemberFile {
         if self.failed && !self.recreate_if_deleted(io, dir)? {
             let missing = || io::Error::from(io::ErrorKind::NotFound);
             let mut reopened = MemberFile::open(io, dir)?.ok_or_else(missing)?;
-            reopened.write(self.member.clone())?;
+            // The failed write may have arrived, but no other node has been told of its vote.
+            reopened.write_unchecked(self.member.clone())?;
             *self = reopened;
         }
         Ok(())
@@ -235,8 +247,17 @@ impl MemberFile {
     /// Writes `member` to the file, durably.
     ///
     /// # Errors
-    /// This write or an earlier one has failed. The file must then be reopened.
+    /// It would take back a term or a vote within the same cluster. Or this write or an earlier one
+    /// has failed, and the file must be reopened.
     pub fn write(&mut self, member: Member) -> Result<(), MemberError> {
+        let stored = self.member.hard_state;
+        if member.cluster == self.member.cluster && !member.hard_state.may_follow(stored) {
+            return Err(MemberError::Regression { stored, refused: member.hard_state });
+        }
+        self.write_unchecked(member)
+    }
+
+    fn write_unchecked(&mut self, member: Member) -> Result<(), MemberError> {
         if self.failed {
             return Err(io::Error::other("an earlier write has failed").into());
         }

@@ -15,6 +15,13 @@ pub struct TermAndVote {
     pub vote: u64,
 }
 
+impl TermAndVote {
+    /// Whether a node that has stored `before` may store this.
+    pub(crate) fn may_follow(self, before: TermAndVote) -> bool {
+        self.term > before.term || self.term == before.term && [0, self.vote].contains(&before.vote)
+    }
+}
+
 /// One step of `raft`: the state that must be durable, and the messages to send afterwards.
 pub(crate) struct Step {
     /// The number by which the step is reported to `raft` as persisted.

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use ferric_consensus::member::Divergence;
-use ferric_consensus::{Actions, Frame, FrameId, Log, ReplicaSet, Role};
+use ferric_consensus::{Actions, Frame, FrameId, Log, Refused, ReplicaSet, Role};
 use ferric_engine::replica::{FrameInfo, LogEnd};
 
 use super::barriers::Barriers;
@@ -139,10 +139,22 @@ impl<E: Environment> Machine<E> {
         open.last = frame.number;
         open.timed.get_or_insert_with(|| (frame.number, self.env.now_ms()));
         let frame = frame_of(&frame);
-        match self.take_proposal(frame.id) {
-            // If the frame is refused, this node no longer leads, and the store will be reopened.
-            Ok(change) => self.step(|set| set.sealed(frame, change.as_ref()).ok()),
-            Err(error) => self.suspend(&error),
+        let change = match self.take_proposal(frame.id) {
+            Ok(change) => change,
+            Err(error) => return self.suspend(&error),
+        };
+        match self.open.as_mut().map(|open| open.set.sealed(frame, change.as_ref())) {
+            Some(Ok(actions)) => self.act(actions),
+            Some(Err(Refused::WrongNumber { got, expected })) if got > expected => {
+                let reason = format!(
+                    "an invariant is violated: a leader replicates every frame, but frame {got} was \
+                     sealed in place of {expected}"
+                );
+                log::error!("{reason}. This node reopens its store; report this bug");
+                self.pause(reason);
+            }
+            // This node no longer leads, and the store will be reopened.
+            Some(Err(_)) | None => {}
         }
     }
 

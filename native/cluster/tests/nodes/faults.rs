@@ -6,6 +6,7 @@ use std::sync::Once;
 
 use ferric_engine::io::Io;
 use ferric_engine::io::sim::Fault;
+use ferric_engine::replica::FrameInfo;
 use ferric_test_support::{Receive, wait_for};
 
 use super::*;
@@ -323,5 +324,22 @@ fn a_link_that_reaches_the_wrong_node_is_refused_and_logged() {
         "cannot connect to peer node-1 at 127.0.0.1:{port}: that address belongs to node-2"
     );
     wait_for(&line, || warnings().contains(&line).then_some(()));
+    cluster.stop();
+}
+
+#[test]
+fn a_leader_that_skips_a_frame_reports_it_and_rejoins() {
+    warnings();
+    let cluster = Cluster::new();
+    wait_for("the gap is reported", || {
+        let leader = &cluster.member(cluster.roles()[0]).node;
+        let status = leader.status();
+        let term = u32::try_from(status.term).expect("a low term");
+        let frame = FrameInfo { number: status.last + 100, term, address: 0, len: 64 };
+        leader.replication().sealed(frame);
+        warnings().into_iter().find(|line| line.contains("a leader replicates every frame"))
+    });
+    put(&cluster.members, b"later", b"1");
+    (0..3).for_each(|n| cluster.await_ready_with(n, b"later"));
     cluster.stop();
 }

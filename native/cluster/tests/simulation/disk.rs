@@ -194,6 +194,10 @@ impl Disk {
         if let Ok(Some(mut file)) = MemberFile::open(&self.io, Path::new(DIR)) {
             let mut member = file.member().clone();
             edit(&mut member);
+            // Within one cluster, the file refuses to forget a vote.
+            if member.hard_state < file.member().hard_state {
+                let _ = file.write(Member { cluster: !member.cluster, ..member.clone() });
+            }
             let _ = file.write(member);
         }
     }

@@ -25,6 +25,7 @@ mod world;
 
 use ferric_runtime::sim;
 use ferric_test_support::{first_seed, from_env};
+use log::LevelFilter;
 use std::ops::Range;
 use std::panic::{self, AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -40,8 +41,8 @@ const MAX_FAILURES: usize = 20;
 const MAX_MODEL_ATTEMPTS: u64 = 3000;
 const MAX_REAL_ATTEMPTS: u64 = 100;
 
-/// Prints what the nodes log and what happens to them, with the simulated time.
-struct Trace;
+/// Prints what the nodes log up to this level, and what happens to them, with the simulated time.
+struct Trace(LevelFilter);
 
 impl log::Log for Trace {
     fn enabled(&self, _: &log::Metadata<'_>) -> bool {
@@ -50,7 +51,12 @@ impl log::Log for Trace {
 
     fn log(&self, record: &log::Record<'_>) {
         let (now, at) = POSITION.get();
-        println!("{now:6} n{at} {}", record.args());
+        let line = record.args().to_string();
+        if record.level() <= self.0 {
+            println!("{now:6} n{at} {line}");
+        }
+        // A node recovers from its own checks, so nothing else would show a false alarm.
+        assert!(!line.contains("an invariant is violated"), "{line}");
     }
 
     fn flush(&self) {}
@@ -94,14 +100,15 @@ fn simulate(seed: u64, run: impl FnOnce() -> Outcome + Send) -> (Outcome, u64) {
     (if has_panicked { Err("panic: see above".into()) } else { outcome }, digest)
 }
 
-fn trace_if_asked() {
-    if let Some(level) = from_env("FERRIC_TEST_TRACE") {
-        let _ = log::set_logger(&Trace).map(|()| log::set_max_level(level));
+fn watch_logs() {
+    let level = from_env("FERRIC_TEST_TRACE").unwrap_or(LevelFilter::Off);
+    if log::set_boxed_logger(Box::new(Trace(level))).is_ok() {
+        log::set_max_level(level.max(LevelFilter::Warn));
     }
 }
 
 fn hold_invariants(kind: Kind, seeds: Range<u64>) -> Summary {
-    trace_if_asked();
+    watch_logs();
     let mut summary = Summary::default();
     let fails = |seed: &u64| {
         let outcome = run(*seed, kind, None, &mut summary);

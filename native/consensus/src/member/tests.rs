@@ -147,3 +147,17 @@ fn the_file_of_release_1eb4713_is_read_and_extended() {
     file.write(expected.clone()).unwrap();
     assert_eq!(MemberFile::open(&io, dir()).unwrap().unwrap().member(), &expected);
 }
+
+#[test]
+fn a_lower_term_or_another_vote_is_refused_within_a_cluster() {
+    let io = disk();
+    let voting = |term, vote| Member { hard_state: TermAndVote { term, vote }, ..member(1) };
+    let mut file = MemberFile::create(&io, dir(), voting(5, 0)).unwrap();
+    file.write(voting(5, 2)).unwrap();
+    for refused in [voting(4, 2), voting(5, 0), voting(5, 1), voting(5, 3)] {
+        assert!(matches!(file.write(refused), Err(MemberError::Regression { .. })));
+    }
+    assert_eq!(MemberFile::open(&io.snapshot(), dir()).unwrap().unwrap().member(), &voting(5, 2));
+    file.write(voting(6, 0)).unwrap();
+    file.write(Member { cluster: 8, ..voting(0, 0) }).unwrap();
+}

@@ -1,6 +1,8 @@
 //! Checks that `raft` leaves to its user: messages that would crash or confuse it, votes that must
 //! not be granted, and members that it would never reach again.
 
+use std::iter::once;
+
 use raft::CAMPAIGN_TRANSFER;
 use raft::eraftpb::{Entry, Message as RaftMessage, MessageType};
 
@@ -48,6 +50,14 @@ impl ReplicaSet {
         };
         if message.term >= self.raft.raft.term && message.entries.iter().any(contradicts) {
             return Err(Refused::InvalidMessage("it conflicts with a committed entry"));
+        }
+        let terms = message.entries.iter().map(|entry| entry.term);
+        if message.msg_type == MessageType::MsgAppend
+            && !once(message.log_term).chain(terms).chain(once(message.term)).is_sorted()
+        {
+            return Err(Refused::InvalidMessage(
+                "an invariant is violated: the terms of a log never decrease or exceed its leader's",
+            ));
         }
         let answers = message.msg_type == MessageType::MsgAppendResponse && !message.reject;
         if answers

@@ -574,3 +574,28 @@ fn a_follower_keeps_the_log_that_its_leader_keeps() {
     assert_eq!(kept(frames[2].address, 4096), Some(frames[3].id.number));
     assert_eq!(kept(u64::MAX, 1 << 30), Some(frames[4].id.number));
 }
+
+#[test]
+fn frames_whose_terms_decrease_or_exceed_their_leaders_are_refused() {
+    for (log_term, terms, is_valid) in
+        [(0, [4, 5], true), (0, [4, 3], false), (0, [5, 6], false), (5, [4, 5], false)]
+    {
+        let entries = (1..).zip(terms).map(|(index, term)| {
+            let frame = Frame { id: FrameId { number: index, term }, address: 0, len: 64 };
+            Entry { index, term, ..proposal(frame, None) }
+        });
+        let raft = RaftMessage {
+            msg_type: MessageType::MsgAppend,
+            from: 2,
+            to: 1,
+            term: 5,
+            log_term,
+            entries: entries.collect(),
+            ..RaftMessage::default()
+        };
+        let mut set = start(1, &Log::default(), &[1, 2, 3]);
+        let outcome = set.receive(Message { raft, ..Message::default() }, 9);
+        assert_eq!(outcome.is_ok(), is_valid, "{terms:?} after {log_term}");
+        assert_eq!(set.last().number, if is_valid { 2 } else { 0 });
+    }
+}

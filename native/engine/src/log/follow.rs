@@ -221,6 +221,13 @@ impl Committer {
         if self.log.failure().is_some() || self.log.is_stopping() || !self.log.follows() {
             return;
         }
+        // Recovery would take a frame that may not follow its predecessor for the log's end.
+        let last = self.term.number;
+        let is_new = term > last || term == last && !self.term.is_exact;
+        let describe = || format!("a leader's term exceeds its log's, but {term} follows {last}");
+        if !self.log.check_invariant(is_new, describe) {
+            return;
+        }
         let outcome = self.log.empty_frame().map_err(std::io::Error::other).and_then(|place| {
             let file = self.file_of(&place)?;
             self.write_frame(&*file, &place, FrameKind::Begin(term), Submission::Queued)?;

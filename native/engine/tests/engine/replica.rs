@@ -706,3 +706,20 @@ fn a_single_server_raises_the_format_and_its_store_keeps_it_in_a_cluster() {
     single.close().expect("closed");
     assert_eq!(stored_format(&Node::open(node.io, None, None).io), 6);
 }
+
+#[test]
+fn a_store_does_not_lead_in_a_term_that_its_log_has_reached() {
+    let _simulation = simulated();
+    let mut node = Node::open(SimIo::new(), None, None);
+    node.engine.lead(5).expect("it leads");
+    let last = node.last();
+    for term in [4, 5] {
+        node = node.crash(0, None);
+        let refusal = node.engine.lead(term).expect_err("refused").to_string();
+        assert!(refusal.contains(&format!("{term} follows 5")), "{refusal}");
+        assert!(put(&node.engine, b"key", b"1").is_err());
+    }
+    node = node.crash(0, None);
+    assert_eq!(node.last(), last);
+    node.engine.lead(6).expect("it leads");
+}

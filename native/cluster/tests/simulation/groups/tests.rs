@@ -10,7 +10,7 @@ use super::broken::{Broken, RULES};
 use super::coverage::Coverage;
 use super::{LARGE_RUN_INTERVAL, MAX_GROUPS, Run, Totals};
 use crate::checks::Outcome;
-use crate::{MAX_FAILURES, MAX_MODEL_ATTEMPTS, seeds, trace_if_asked};
+use crate::{MAX_FAILURES, MAX_MODEL_ATTEMPTS, seeds, watch_logs};
 
 /// The number of seeds in every test run. Fewer need not cover every fault in every stage.
 const QUICK_SEEDS: u64 = 300;
@@ -22,7 +22,7 @@ struct Report {
 }
 
 fn run(seed: u64, broken: Option<Broken>, report: &mut Report) -> Outcome {
-    trace_if_asked();
+    watch_logs();
     let mut run = Run::new(seed, broken, take(&mut report.totals), take(&mut report.coverage));
     let outcome = catch_unwind(AssertUnwindSafe(|| run.play()));
     let Run { world, ledger, mut totals, coverage, .. } = run;

@@ -3,7 +3,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use super::{Counts, run};
 use crate::broken::{self, Broken};
 use crate::checks::Outcome;
-use crate::{MAX_FAILURES, MAX_MODEL_ATTEMPTS, catch, seeds, trace_if_asked};
+use crate::{MAX_FAILURES, MAX_MODEL_ATTEMPTS, catch, seeds, watch_logs};
 
 fn try_seed(seed: u64, broken: Option<Broken>, counts: &mut Counts) -> Outcome {
     let outcome = catch_unwind(AssertUnwindSafe(|| run(seed, broken, counts)));
@@ -12,7 +12,7 @@ fn try_seed(seed: u64, broken: Option<Broken>, counts: &mut Counts) -> Outcome {
 
 #[test]
 fn rolled_back_nodes_lose_nothing_silently() {
-    trace_if_asked();
+    watch_logs();
     let (seeds, mut counts) = (seeds("FERRIC_TEST_ROLLBACKS", 100), Counts::default());
     let fails = |seed: &u64| {
         let outcome = try_seed(*seed, None, &mut counts);
@@ -26,7 +26,7 @@ fn rolled_back_nodes_lose_nothing_silently() {
 
 #[test]
 fn broken_rules_are_caught_with_rollbacks() {
-    trace_if_asked();
+    watch_logs();
     let run = |seed, rule| try_seed(seed, Some(rule), &mut Counts::default());
     catch(run, &broken::WITH_ROLLBACKS, MAX_MODEL_ATTEMPTS);
 }
