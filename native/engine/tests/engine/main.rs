@@ -28,6 +28,7 @@ mod names;
 mod objects;
 mod old_formats;
 mod one_reading;
+mod page_references;
 mod reads;
 mod recovery;
 mod replica;

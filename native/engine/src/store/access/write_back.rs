@@ -10,7 +10,7 @@ use crate::keyspace::object::Object;
 use crate::keyspace::paged::{PageError, PageId, WriteBack, WriteBackRequest};
 use crate::log::Tier;
 use crate::store::core::Core;
-use crate::store::pages::{Draft, Due, Urgency, keys};
+use crate::store::pages::{Draft, Due, PageChecks, Urgency, keys};
 
 /// Maximum bytes that a thread which may not block writes back after one command.
 const MAX_INLINE_BYTES: usize = 256 << 10;
@@ -283,6 +283,13 @@ impl<'e> Locked<'_, 'e> {
         tier: Tier,
     ) -> Result<(), WriteError> {
         let (core, state) = (self.access.core, self.access.core.collections.pages());
+        let checks = PageChecks { core, name: root.bytes, family };
+        checks.new_pages(root.shard, pages)?;
+        if cfg!(debug_assertions)
+            && let Ok(Some(Chain { object: Some(object), .. })) = self.chain_mut(root)
+        {
+            checks.rehearse(&**object, pages, delta)?;
+        }
         let ids = pages.iter().map(|&(number, _)| PageId { family, number });
         let names: SmallVec<[_; 1]> = ids.clone().map(keys::of_page).collect();
         let holder = match state.registry.lock().has_holder(family, root.bytes) {

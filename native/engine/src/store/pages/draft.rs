@@ -3,13 +3,14 @@
 //! A draft's pages are logged as they fill, but no key refers to them until the root is put in one
 //! record. If that never happens, the collector deletes them.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ferric_runtime::random::HashSet;
 use ferric_runtime::time;
 
+use super::invariants::{PageChecks, references};
 use super::policy::Urgency;
 use super::worker::{limit_undurable, retrying};
 use super::{PageReader, keys};
@@ -41,6 +42,8 @@ pub struct Draft<'e> {
     expected_bytes: u64,
     /// The pages that it has written and still uses.
     own_pages: HashSet<u64>,
+    /// The pages that the root had at first. Listed at the first change, when no lock is held.
+    inherited_pages: OnceCell<Vec<u64>>,
     has_written: bool,
     /// Its share of [`super::Pages::draft_bytes`].
     logged_bytes: Cell<u64>,
@@ -72,6 +75,7 @@ impl<'e> Draft<'e> {
             holder,
             expected_bytes,
             own_pages,
+            inherited_pages: OnceCell::new(),
             has_written,
             logged_bytes: Cell::new(0),
             tier,
@@ -106,11 +110,20 @@ impl<'e> Draft<'e> {
     /// # Errors
     /// A page cannot be read or written. The draft is of no further use.
     pub fn apply(&mut self, delta: &[u8]) -> Result<(), WriteError> {
-        self.root.apply(delta).map_err(|_| WriteError::NoObject)?;
+        self.change_root(delta)?;
         while self.root.paged().is_some_and(|root| root.dirty().total > self.core.max_dirty()) {
             self.write_back()?;
         }
         self.spill()
+    }
+
+    fn change_root(&mut self, delta: &[u8]) -> Result<(), WriteError> {
+        self.inherited_pages.get_or_init(|| references(&*self.root));
+        self.root.apply(delta).map_err(|_| WriteError::NoObject)
+    }
+
+    fn checks(&self) -> PageChecks<'_> {
+        PageChecks { core: self.core, name: keys::name_in(&self.holder), family: self.family }
     }
 
     /// Moves contents of a value that grows at its ends to pages, while that is due.
@@ -122,7 +135,7 @@ impl<'e> Draft<'e> {
             let Some(page) = root.spill(PageRequest { id, len, max_len: usize::MAX }) else {
                 break;
             };
-            self.root.apply(&page.delta).map_err(|_| WriteError::NoObject)?;
+            self.change_root(&page.delta)?;
             pages.push((id.number, page.bytes));
         }
         if pages.is_empty() { Ok(()) } else { self.put_in_batches(&pages) }
@@ -144,6 +157,10 @@ impl<'e> Draft<'e> {
         let core = self.core;
         while self.root.paged().is_some_and(|root| core.write_back_urgency(root) > Urgency::None) {
             self.write_back()?;
+        }
+        if let Some(inherited) = self.inherited_pages.get() {
+            let stored = inherited.iter().chain(&self.own_pages).copied().collect();
+            self.checks().root(&*self.root, stored)?;
         }
         if self.wait_left.get().is_some() {
             // If the root had to wait, the command would begin again, and might never end.
@@ -167,7 +184,7 @@ impl<'e> Draft<'e> {
         let WriteBack { pages, delta, replaced, .. } =
             root.write_back(request, &mut self.reader())?.ok_or(WriteError::NoObject)?;
         self.put_in_batches(&pages)?;
-        self.root.apply(&delta).map_err(|_| WriteError::NoObject)?;
+        self.change_root(&delta)?;
         // The collector leaves the family alone, and a large draft rewrites its pages many times.
         let unused = replaced.into_iter().filter(|number| self.own_pages.remove(number));
         let unused: Vec<_> =
@@ -177,6 +194,7 @@ impl<'e> Draft<'e> {
 
     /// Logs pages, after the holder if they are the first.
     fn put_in_batches(&mut self, pages: &[(u64, Vec<u8>)]) -> Result<(), WriteError> {
+        self.checks().new_pages(self.shard, pages)?;
         if !self.has_written {
             self.log(&[(&self.holder, Some(&[]))])?;
             self.has_written = true;

@@ -16,6 +16,7 @@
 mod collect;
 mod convert;
 mod draft;
+mod invariants;
 pub(crate) mod keys;
 mod policy;
 mod queue;
@@ -32,6 +33,7 @@ use ferric_runtime::random::HashSet;
 use ferric_runtime::sync::{Condvar, Mutex};
 
 pub use draft::Draft;
+pub(crate) use invariants::PageChecks;
 pub(crate) use policy::Urgency;
 pub(crate) use queue::Due;
 use queue::Queue;
