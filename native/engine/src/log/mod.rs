@@ -475,12 +475,16 @@ impl Log {
     /// Whether `len` more bytes would exceed the limit on unsynced bytes. A write counts with at
     /// most half of the limit, so that a long one gets through between the writes of others.
     fn is_behind(&self, tail: &Tail, len: u64) -> bool {
-        let is_behind = self.frames_end(tail) > self.durable()
-            && tail.address + len.min(self.max_undurable / 2) > self.undurable_limit();
+        let is_behind = self.exceeds_undurable(tail, len);
         if is_behind {
             self.longest_delayed.fetch_max(len, Ordering::Relaxed);
         }
         is_behind
+    }
+
+    fn exceeds_undurable(&self, tail: &Tail, len: u64) -> bool {
+        self.frames_end(tail) > self.durable()
+            && tail.address + len.min(self.max_undurable / 2) > self.undurable_limit()
     }
 
     /// Locks the tail for reading. Writers may still advance the real `address`.
@@ -641,8 +645,7 @@ impl Log {
         // Writers continue after each large frame. Waiting for much more would stall them for as
         // long as the disk needs to write it.
         let wanted = LARGE_FRAME_BYTES.max(self.longest_delayed.load(Ordering::Relaxed));
-        let wanted = wanted.min(self.max_undurable / 2);
-        is_granted && self.undurable() <= self.max_undurable - wanted
+        is_granted && !self.exceeds_undurable(&self.lock_tail(), wanted)
     }
 
     fn release_space_waiters(&self) {

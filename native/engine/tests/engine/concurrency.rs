@@ -271,6 +271,22 @@ fn stalled_store() -> (Arc<Engine>, Arc<Gate>) {
 }
 
 #[test]
+fn a_writer_that_is_refused_just_at_the_unsynced_limit_has_to_wait() {
+    let io = SimIo::new();
+    let gate = Gate::before(&io);
+    let options = Options { max_undurable: 8 << 10, ..quiet(Arc::new(io)) };
+    let engine = Engine::open(options).expect("open");
+    assert!(wait(&engine, put(&engine, b"first", b"").expect("put")));
+    gate.close();
+    put(&engine, b"second", b"").expect("put");
+    gate.await_arrival();
+    let outcome = put(&engine, b"third", &[0; 5000]);
+    let is_waiting = engine.wait_for_space(Box::new(drop)).is_none();
+    gate.open();
+    assert_eq!((outcome, is_waiting), (Err(WriteError::Busy), true));
+}
+
+#[test]
 fn writers_of_large_values_continue_after_a_small_part_of_the_backlog() {
     let ((engine, gate), value) = (stalled_store(), vec![7; 100_000]);
     while put(&engine, b"key", &value).is_ok() {}
