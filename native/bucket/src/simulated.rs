@@ -40,15 +40,17 @@ struct Client {
     interruption: Option<(u64, Box<dyn FnOnce() + Send>)>,
 }
 
+#[derive(Clone)]
 struct Service {
     /// Contents and time of creation, by name.
-    objects: BTreeMap<String, (Vec<u8>, u64)>,
+    objects: BTreeMap<String, (Arc<Vec<u8>>, u64)>,
     late_writes: Vec<Write>,
     random: fastrand::Rng,
     now_ms: u64,
     ignores_conditions: bool,
 }
 
+#[derive(Clone)]
 enum Write {
     Create(String, Vec<u8>),
     Copy(String, String),
@@ -56,7 +58,7 @@ enum Write {
 }
 
 impl Service {
-    fn object(&self, name: &str) -> Result<&(Vec<u8>, u64)> {
+    fn object(&self, name: &str) -> Result<&(Arc<Vec<u8>>, u64)> {
         check_name(name)?;
         self.objects.get(name).ok_or_else(|| Error::NotFound(name.into()))
     }
@@ -68,7 +70,7 @@ impl Service {
             {
                 return Err(Error::AlreadyExists(name));
             }
-            Write::Create(name, bytes) => (name, bytes),
+            Write::Create(name, bytes) => (name, Arc::new(bytes)),
             Write::Copy(from, to) => (to, self.object(&from)?.0.clone()),
             Write::Delete(name) => {
                 self.objects.remove(&name);
@@ -90,7 +92,7 @@ impl Service {
     }
 }
 
-fn info(name: &str, (bytes, modified_ms): &(Vec<u8>, u64)) -> ObjectInfo {
+fn info(name: &str, (bytes, modified_ms): &(Arc<Vec<u8>>, u64)) -> ObjectInfo {
     ObjectInfo { name: name.into(), size: bytes.len() as u64, modified_ms: *modified_ms }
 }
 
@@ -117,6 +119,11 @@ impl SimulatedBucket {
     /// Another client of the same objects, without faults.
     pub fn new_client(&self) -> SimulatedBucket {
         SimulatedBucket::of(Arc::clone(&self.service))
+    }
+
+    /// An independent bucket with the same objects, without faults.
+    pub fn fork(&self) -> SimulatedBucket {
+        SimulatedBucket::of(Arc::new(Mutex::new(self.service.lock().clone())))
     }
 
     /// Sets this client's random faults.
@@ -168,7 +175,12 @@ impl SimulatedBucket {
 
     /// Changes an object in place, as corruption would. Returns whether it exists.
     pub fn tamper(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) -> bool {
-        self.service.lock().objects.get_mut(name).map(|(bytes, _)| change(bytes)).is_some()
+        self.service
+            .lock()
+            .objects
+            .get_mut(name)
+            .map(|(bytes, _)| change(Arc::make_mut(bytes)))
+            .is_some()
     }
 
     /// The names of all objects, regardless of faults.
@@ -229,7 +241,8 @@ impl Bucket for SimulatedBucket {
     }
 
     fn get(&self, name: &str) -> Result<Vec<u8>> {
-        self.counters.count_download(self.request(|service, _| Ok(service.object(name)?.0.clone())))
+        self.counters
+            .count_download(self.request(|service, _| Ok(service.object(name)?.0.to_vec())))
     }
 
     fn get_range(&self, name: &str, range: Range<u64>, _timeout: Duration) -> Result<Vec<u8>> {

@@ -23,7 +23,7 @@ pub fn since(earlier: Instant) -> Duration {
 #[inline]
 pub fn unix() -> Duration {
     match task::current() {
-        Some(task) => SIMULATED_UNIX_START + task.elapsed(),
+        Some(task) => SIMULATED_UNIX_START + task.elapsed() - task.wall_clock_lag(),
         None => SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(),
     }
 }

@@ -21,6 +21,7 @@ use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use task::{Event, Task};
 
@@ -77,6 +78,24 @@ pub fn is_active() -> bool {
 /// Outside of a simulation.
 pub fn run_until_idle() {
     task::current().expect("a simulation is running").wait(Event::Idle, None);
+}
+
+/// Advances the clock without running any thread, as if the process had been suspended. Unlike a
+/// long sleep, it wakes each periodic thread only once.
+///
+/// # Panics
+/// Outside of a simulation.
+pub fn skip(time: Duration) {
+    task::current().expect("a simulation is running").skip(time);
+}
+
+/// Makes the wall clock lag by this much from now on. No store may be open, because a simulated
+/// one also measures intervals with that clock.
+///
+/// # Panics
+/// Outside of a simulation.
+pub fn set_wall_clock_lag(lag: Duration) {
+    task::current().expect("a simulation is running").set_wall_clock_lag(lag);
 }
 
 /// Lets the seed decide whether another thread runs first. Does nothing outside of a simulation.

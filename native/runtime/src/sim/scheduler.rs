@@ -46,6 +46,7 @@ pub(super) struct Scheduler {
     pub threads: BTreeMap<usize, Entry>,
     pub running: usize,
     pub elapsed: Duration,
+    pub wall_clock_lag: Duration,
     /// Counts the turns in which a thread did more than retry a lock or a channel.
     pub progress: u64,
     pub digest: DefaultHasher,
@@ -62,6 +63,7 @@ impl Scheduler {
             threads: BTreeMap::new(),
             running: FIRST,
             elapsed: Duration::ZERO,
+            wall_clock_lag: Duration::ZERO,
             progress: 0,
             digest: DefaultHasher::new(),
             rng: Rng::with_seed(seed),

@@ -128,6 +128,18 @@ impl Task {
         scheduler.elapsed
     }
 
+    pub(super) fn skip(&self, time: Duration) {
+        self.scheduler.lock().elapsed += time;
+    }
+
+    pub(crate) fn wall_clock_lag(&self) -> Duration {
+        self.scheduler.lock().wall_clock_lag
+    }
+
+    pub(super) fn set_wall_clock_lag(&self, lag: Duration) {
+        self.scheduler.lock().wall_clock_lag = lag;
+    }
+
     pub(crate) fn now(&self) -> Instant {
         self.start + self.elapsed()
     }

@@ -13,6 +13,7 @@ use crate::format::record::{Header, Kind};
 use crate::keyspace::chains::ColdValue;
 use crate::keyspace::index::{Index, SlotPosition};
 use crate::keyspace::shard::{Shard, Space};
+use crate::log::expiry_mark::time_of;
 use crate::store::core::Core;
 
 /// Records looked up under one hold of a shard's lock.
@@ -285,7 +286,10 @@ impl<'c> RecordFilter<'c> {
     ) -> Decision {
         let expiry_ms = record.header.expiry_ms;
         let space = shard.spaces.iter().find(|space| space.id == record.header.space);
-        if expiry_ms == 0 || space.is_none() && self.is_gone(&record.header) {
+        if expiry_ms == 0
+            || broken!("expired values leave no tombstone")
+            || space.is_none() && self.is_gone(&record.header)
+        {
             return Decision::Drop;
         }
         match self.presence(space, record.hash, key, guard) {
@@ -301,6 +305,9 @@ impl<'c> RecordFilter<'c> {
     }
 
     fn tombstone(&self, shard: &Shard, record: &Found, key: &[u8], guard: &Guard) -> Decision {
+        if broken!("expiry marks are dropped early") && time_of(&record.header, key).is_some() {
+            return Decision::Drop;
+        }
         if self.is_gone(&record.header)
             && shard.spaces.iter().all(|space| space.id != record.header.space)
         {

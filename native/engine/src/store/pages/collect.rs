@@ -15,6 +15,7 @@ use ferric_runtime::time;
 use super::keys;
 use super::registry::Family;
 use super::worker::{Retry, with_retries};
+use crate::base::probe::broken;
 use crate::format::error::WriteError;
 use crate::keyspace::missing::Part;
 use crate::keyspace::object::Object;
@@ -70,7 +71,7 @@ pub(super) fn collect(
         return Ok(());
     };
     let state = state_of(core, &holders)?;
-    if state.is_some() && state == clean_at {
+    if state.is_some() && state == clean_at || broken!("pages are never dropped") {
         return Ok(());
     }
     let family = core.collections.pages().registry.lock().get(id).cloned();
@@ -82,6 +83,9 @@ pub(super) fn collect(
         let found = with_retries(core, |access| Ok(access.roots(keys::name_in(holder), id)?))?;
         if found.is_empty() {
             unused.push(holder);
+        }
+        if broken!("pages of copies are dropped early") && !roots.is_empty() {
+            continue;
         }
         roots.extend(found);
     }

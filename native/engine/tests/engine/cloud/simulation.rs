@@ -11,17 +11,6 @@ use crate::common::{first_seed, rounds, simulated};
 const KEYS: u64 = 120;
 const FAULTS: Faults = Faults { lost_request: 0.05, lost_reply: 0.1, late_write: 0.1 };
 
-/// An independent bucket with the same objects.
-fn copy_of(bucket: &SimulatedBucket) -> SimulatedBucket {
-    let (source, copy) = (bucket.new_client(), SimulatedBucket::new(0));
-    for name in source.names() {
-        if let Ok(bytes) = source.get(&name) {
-            copy.create(&name, Arc::new(bytes)).expect("created");
-        }
-    }
-    copy
-}
-
 #[test]
 fn a_crash_at_any_step_of_upload_and_download_loses_nothing() {
     let _simulation = simulated();
@@ -35,7 +24,7 @@ fn a_crash_at_any_step_of_upload_and_download_loses_nothing() {
     let (taken, bucket) = (Arc::clone(&images), Arc::clone(&node.bucket));
     node.io.on_call(Box::new(move |io, call| {
         let disks = io.crash_images(call, 2).into_iter();
-        taken.lock().extend(disks.map(|disk| Node::of(disk, copy_of(&bucket))));
+        taken.lock().extend(disks.map(|disk| Node::of(disk, bucket.fork())));
     }));
     tier.set_local_limit(TINY);
     eventually("a segment has left", || cloud(&engine).remote_segments > 0);

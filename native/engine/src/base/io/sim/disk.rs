@@ -56,6 +56,22 @@ impl Disk {
         Self::new(self.names.dirs().clone(), names, contents)
     }
 
+    /// The same files and unsynced changes, without anything that belongs to a process.
+    pub(super) fn after_kill(&self) -> Self {
+        let mut disk = Self {
+            calls: 0,
+            faults: Faults::default(),
+            capacity: DEFAULT_CAPACITY,
+            limits: Limits::default(),
+            locked: BTreeSet::new(),
+            ..self.clone()
+        };
+        disk.inodes.values_mut().for_each(|inode| inode.handles = 0);
+        disk.names.repair_dirs();
+        disk.reap();
+        disk
+    }
+
     /// Feeds `hasher` with everything that reads see.
     pub(super) fn hash_visible(&self, hasher: &mut impl Hasher) {
         (self.names.dirs(), self.names.current()).hash(hasher);

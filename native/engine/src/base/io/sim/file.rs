@@ -3,6 +3,7 @@
 use std::io::{Error, ErrorKind, Result};
 
 use ferric_runtime::sim;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::super::{Descriptors, Mapping};
 use super::disk::Disk;
@@ -58,7 +59,7 @@ impl File for SimFile {
     }
 
     fn write_all_at(&self, buf: &[u8], offset: u64) -> Result<()> {
-        sim::record((self.inode, offset, buf));
+        sim::record((self.inode, offset, xxh3_64(buf)));
         self.change(|disk, inode, fault| disk.write(inode, buf, offset, fault))
     }
 

@@ -194,6 +194,14 @@ impl SimIo {
         Self::of(disk, self.0.identity)
     }
 
+    /// The disk as the next process finds it if this one is killed now. Unsynced changes are visible,
+    /// and a later power cut can still undo them. It has no open files, locks, limits or faults.
+    #[must_use]
+    pub fn after_kill(&self) -> SimIo {
+        let disk = self.0.disk.lock().after_kill();
+        Self::of(disk, self.0.identity)
+    }
+
     /// A hash of the names, bytes and identities of all files. Freshly powered-on disks with the
     /// same fingerprint behave alike.
     #[must_use]

@@ -156,6 +156,10 @@ impl Names {
         self.broken.insert(dir.to_path_buf());
     }
 
+    pub(super) fn repair_dirs(&mut self) {
+        self.broken.clear();
+    }
+
     /// How many changes each directory has pending, in the order that [`Names::after_crash`] takes.
     pub(super) fn pending(&self) -> Vec<usize> {
         self.pending.values().map(Vec::len).collect()

@@ -1,0 +1,391 @@
+//! One life: a start, some actions, and an end at any I/O call.
+
+use std::sync::Arc;
+
+use fastrand::Rng;
+use ferric_engine::Durability;
+use ferric_engine::io::sim::Fault;
+use ferric_runtime::sim::{self, probe::mark};
+use ferric_runtime::sync::Mutex;
+use ferric_test_support::Deadline;
+
+use crate::clock::{self, now_ms};
+use crate::history::History;
+use crate::machine::Machine;
+use crate::model::{Key, State};
+use crate::plan::{Action, Change, Settings, one_in, pick};
+use crate::process::{Process, outcome};
+use crate::writes::Writes;
+
+const UNLIMITED_BYTES: u64 = 1 << 40;
+
+/// What a life leaves behind.
+pub struct Remains {
+    pub machine: Machine,
+    pub history: History,
+    /// The store was closed on a healthy disk.
+    pub is_closed: bool,
+    /// This life has made a frame durable.
+    pub has_written: bool,
+    /// The life's last backup, and the state that it must have.
+    pub backup: Option<(Machine, State)>,
+}
+
+/// When a life ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum End {
+    DuringStart,
+    DuringActions,
+    /// In the sync of a last, long frame, which is therefore often torn.
+    DuringWrite,
+    AfterActions,
+    DuringClose,
+    AfterClose,
+}
+
+/// Chooses the I/O call at which the process dies, evenly among all from some moment on. The
+/// process itself runs on, but only the copy from that call is used.
+struct Death {
+    rng: Rng,
+    is_near: bool,
+    calls: u32,
+    chosen: Option<(Machine, History)>,
+    /// The first call that this fault fits fails, after so many others.
+    fault: Option<(Fault, u32)>,
+}
+
+impl Death {
+    fn before_call(&mut self, machine: &Machine, history: &Mutex<History>, number: u64) {
+        if !self.is_near {
+            return;
+        }
+        self.calls += 1;
+        if let Some((fault, delay)) = self.fault
+            && self.calls > delay
+            && machine.disk.faults_fired() == 0
+        {
+            machine.disk.fail_at(number, fault);
+        }
+        if one_in(&mut self.rng, self.calls) {
+            log::debug!("the process may die at call {number}");
+            self.chosen = Some((machine.copy(), history.lock().clone()));
+        }
+    }
+}
+
+/// Runs a life on `machine`, whose store has the last state of `history`.
+pub fn run(
+    rng: &mut Rng,
+    machine: &Machine,
+    history: History,
+    settings: Settings,
+    last_id: &mut u64,
+) -> Remains {
+    use End::*;
+    let ends = [
+        DuringStart,
+        DuringActions,
+        DuringActions,
+        DuringWrite,
+        AfterActions,
+        DuringClose,
+        AfterClose,
+    ];
+    let end = pick(rng, &ends);
+    let actions: u32 = if end == DuringStart { 0 } else { pick(rng, &[0, 1, 3, 50]) };
+    let faults = [Fault::FailedSync, Fault::FailedSync, Fault::Eio, Fault::Enospc];
+    let fault = one_in(rng, 4).then(|| (pick(rng, &faults), rng.u32(..8)));
+    log::info!("{actions} actions, end {end:?}, fault {fault:?}, {settings:?}");
+
+    let history = Arc::new(Mutex::new(history));
+    let is_near = end == DuringStart;
+    let death =
+        Arc::new(Mutex::new(Death { rng: rng.fork(), is_near, calls: 0, chosen: None, fault }));
+    let hook = (Arc::clone(&death), machine.clone(), Arc::clone(&history));
+    machine
+        .disk
+        .on_call(Box::new(move |_, call| hook.0.lock().before_call(&hook.1, &hook.2, call)));
+    let capacity = machine.plan.capacity_bytes;
+    capacity.inspect(|bytes| machine.disk.disk_full_after(*bytes));
+
+    let mut is_closed = false;
+    let mut first_frame = u64::MAX;
+    let mut life = match Process::start(machine, settings) {
+        Ok(process) => Some(Life {
+            sync_one_in: pick(rng, &[1, 2, 8]),
+            rng,
+            process,
+            history: Arc::clone(&history),
+            last_id,
+            is_disk_limited: capacity.is_some(),
+            backup: None,
+        }),
+        Err(error) => {
+            assert!(machine.disk.faults_fired() > 0, "the store does not start: {error}");
+            None
+        }
+    };
+    if let Some(life) = &mut life {
+        // Clients can now read what recovery has found.
+        history.lock().acknowledge_all();
+        first_frame = life.process.engine().committed().frame;
+        let last_actions = life.rng.u32(1..=4);
+        for left in (0..actions).rev() {
+            death.lock().is_near = left < last_actions && !matches!(end, DuringWrite | DuringClose);
+            life.act();
+        }
+        if end == DuringWrite {
+            clock::avoid_deadline();
+            death.lock().is_near = true;
+            life.write(Change::FillSegment);
+            life.sync();
+        }
+        life.inspect();
+        if matches!(end, DuringClose | AfterClose) {
+            death.lock().is_near = true;
+            is_closed = life.close() && end == AfterClose;
+        }
+    }
+    machine.disk.on_call(Box::new(|_, _| {}));
+    let chosen = death.lock().chosen.take().filter(|_| !matches!(end, AfterActions | AfterClose));
+    let (machine, history) = chosen.unwrap_or_else(|| (machine.copy(), history.lock().clone()));
+    let has_written = history.committed.frame > first_frame;
+    let backup = life.and_then(|life| {
+        life.process.discard();
+        life.backup
+    });
+    let is_power_cut = !one_in(rng, 3);
+    log::info!("power cut: {is_power_cut}");
+    let machine = if is_power_cut { machine.after_power_cut(rng) } else { machine };
+    Remains { machine, history, is_closed, has_written, backup }
+}
+
+struct Life<'l> {
+    rng: &'l mut Rng,
+    process: Process,
+    history: Arc<Mutex<History>>,
+    last_id: &'l mut u64,
+    /// How seldom the client waits for its writes.
+    sync_one_in: u32,
+    is_disk_limited: bool,
+    backup: Option<(Machine, State)>,
+}
+
+impl Life<'_> {
+    fn act(&mut self) {
+        clock::avoid_deadline();
+        let action = self.process.machine.plan.action(self.rng);
+        let engine = Arc::clone(self.process.engine());
+        log::info!("{action:?} at {:?}", engine.committed());
+        match action {
+            Action::Write(change) => _ = self.write(change),
+            Action::Read => self.read_recent(),
+            Action::IdleSeconds => [1001; 3].into_iter().for_each(clock::pass),
+            Action::IdleMinutes => [1001, 357_000, 1001, 1001].into_iter().for_each(clock::pass),
+            Action::OutliveKeys => self.outlive_keys(),
+            Action::Compact => _ = self.allow(outcome("compaction", |it| engine.compact_now(it))),
+            Action::Checkpoint => {
+                _ = self.allow(outcome("a checkpoint", |it| engine.checkpoint(it)))
+            }
+            Action::TidyPages => engine.tidy_pages(),
+            Action::BackUp => {
+                self.backup = self.allow(self.process.back_up()).map(|it| (it, self.state()));
+            }
+            Action::ReadFeed => self.read_feed(),
+            Action::FillDisk => self.fill_disk(),
+            Action::FreeDisk => self.free_disk(),
+        }
+        if let Some(archiving) = &mut self.process.archiving {
+            (0..pick(self.rng, &[0, 1, 8])).all(|_| archiving.step());
+        }
+        if one_in(self.rng, self.sync_one_in) {
+            self.sync();
+        }
+        (0..self.rng.u8(..3)).for_each(|_| sim::preempt());
+        self.history.lock().committed = engine.committed();
+    }
+
+    fn state(&self) -> State {
+        self.history.lock().current()
+    }
+
+    fn has_disk_failed(&self) -> bool {
+        self.process.machine.disk.faults_fired() > 0
+    }
+
+    /// Accepts an error only if the disk has given cause for one.
+    #[track_caller]
+    fn allow<T>(&self, outcome: Result<T, String>) -> Option<T> {
+        if let Err(error) = &outcome {
+            log::info!("refused: {error}");
+            assert!(self.is_disk_limited || self.has_disk_failed(), "on a healthy disk: {error}");
+            mark("a request is refused");
+        }
+        outcome.ok()
+    }
+
+    fn sync(&self) -> bool {
+        let is_durable = self.process.sync();
+        if is_durable {
+            self.history.lock().acknowledge_all();
+        }
+        self.allow(is_durable.then_some(()).ok_or_else(|| "a sync has failed".into())).is_some()
+    }
+
+    /// From the moment at which the last reply may be sent, rules out the states before the first
+    /// one that explains it.
+    fn reply(&mut self, explains: impl Fn(&State) -> bool) {
+        let position = std::mem::take(&mut self.process.depends_on);
+        let engine = self.process.engine();
+        if engine.durability() != Durability::Quorum {
+            return;
+        }
+        let index = self.history.lock().first_with(explains);
+        let history = Arc::clone(&self.history);
+        let acknowledge = move |outcome: Result<_, _>| {
+            if outcome.is_ok() {
+                history.lock().acknowledge(index);
+            }
+        };
+        if engine.is_durable(position) {
+            self.history.lock().acknowledge(index);
+        } else {
+            // The waiter comes back if the log has failed, and then no reply is sent.
+            drop(engine.wait_durable(position, Box::new(acknowledge)));
+        }
+    }
+
+    /// Returns whether something was written.
+    fn write(&mut self, change: Change) -> bool {
+        let before = self.state();
+        let mut writes = Writes {
+            rng: self.rng,
+            plan: &self.process.machine.plan,
+            state: &before,
+            last_id: self.last_id,
+            written: self.process.engine().written(),
+        };
+        let Some(writes) = writes.draw(change) else { return false };
+        let mut after = before.clone();
+        let commands: Vec<_> = writes.into_iter().map(|write| after.apply(write)).collect();
+        for (db, command) in &commands {
+            log::info!("  db {db}: {:.70} ({} bytes)", command.join(" "), command.concat().len());
+        }
+        self.history.lock().states.push(after.clone());
+        let reply = self.process.write(&commands);
+        if self.allow(reply).is_none() {
+            self.history.lock().states.pop();
+            return false;
+        }
+        if after.values != before.values {
+            self.reply(|state| state.values == after.values);
+        }
+        true
+    }
+
+    /// Prefers a key whose change is not durable yet.
+    fn read_recent(&mut self) {
+        let state = self.state();
+        let history = self.history.lock();
+        let durable = &history.states[history.acknowledged].values;
+        let keys: Vec<Key> = durable.keys().chain(state.values.keys()).copied().collect();
+        let changed = keys.iter().copied().find(|key| durable.get(key) != state.values.get(key));
+        drop(history);
+        changed.or(self.rng.choice(keys)).into_iter().for_each(|key| self.read(key));
+    }
+
+    fn read(&mut self, key: Key) {
+        let expected = self.state().reading(key);
+        match self.process.read(key) {
+            Ok(found) => assert!(found == expected, "{key:?} has the wrong value"),
+            // The value may wait for disk space.
+            Err(error) if self.is_disk_limited && error.starts_with("MISCONF") => return,
+            Err(error) => return assert!(self.has_disk_failed(), "{key:?}: {error}"),
+        }
+        self.reply(|state| state.reading(key) == expected);
+    }
+
+    fn outlive_keys(&mut self) {
+        clock::pass_deadline();
+        if self.rng.bool() {
+            return;
+        }
+        let mut state = self.state();
+        std::mem::take(&mut state.unobserved).into_iter().for_each(|key| self.read(key));
+        if self.sync() && !self.has_disk_failed() {
+            let mut history = self.history.lock();
+            history.states.push(state);
+            history.acknowledge_all();
+        }
+    }
+
+    /// The feed must name every key that has changed since its cursor, also in earlier lives.
+    fn read_feed(&mut self) {
+        if !self.sync() {
+            return;
+        }
+        let state = self.state();
+        let saved = self.history.lock().feed.take();
+        let (mut cursor, earlier) = saved.unwrap_or_else(|| ("$".into(), state.clone()));
+        let mut events = Vec::new();
+        loop {
+            let reply = self.process.ask(&format!("FERRICSTORE.CHANGES {cursor}"));
+            // Compaction may have removed that part of the log.
+            if reply.as_ref().is_err_and(|error| error.starts_with("NOCURSOR")) {
+                return;
+            }
+            let Some(mut texts) = self.allow(reply) else { return };
+            if std::mem::replace(&mut cursor, texts.remove(0)) == cursor {
+                break;
+            }
+            events.append(&mut texts);
+        }
+        let earlier = earlier.at(now_ms()).values;
+        for key in earlier.keys().chain(state.values.keys()) {
+            if earlier.get(key) != state.values.get(key) {
+                let signs = [&key.name(), "flush", "swap"];
+                assert!(events.iter().any(|it| signs.contains(&&**it)), "the feed omits {key:?}");
+                mark("the feed reports a change");
+            }
+        }
+        self.history.lock().feed = Some((cursor, state));
+    }
+
+    fn fill_disk(&mut self) {
+        let Machine { disk, plan, .. } = &self.process.machine;
+        disk.disk_full_after(disk.used() + pick(self.rng, &[0, 1, 4, 24]) * plan.segment_bytes / 4);
+        self.is_disk_limited = true;
+    }
+
+    /// Writes must resume once there is space.
+    fn free_disk(&mut self) {
+        self.process.machine.disk.disk_full_after(UNLIMITED_BYTES);
+        let deadline = Deadline::start();
+        while self.is_disk_limited && !self.has_disk_failed() {
+            clock::pass(1001);
+            if self.write(Change::Set) && self.sync() {
+                return mark("writes resume");
+            }
+            deadline.check("writes resume");
+        }
+    }
+
+    /// The store's own checks must have found nothing.
+    fn inspect(&self) {
+        let stats = self.process.engine().stats();
+        assert_eq!(stats.damaged_keys, 0, "{:?}", self.process.engine().damaged(10));
+        if stats.cloud.is_some_and(|cloud| cloud.remote_segments > 0) {
+            mark("a life ends with remote segments");
+        }
+        if stats.page_records > 0 {
+            mark("a life ends with pages");
+        }
+    }
+
+    /// Returns whether the log must have got its closing frame.
+    fn close(&self) -> bool {
+        let closed = self.process.engine().close().map_err(|error| error.to_string());
+        self.allow(closed).inspect(|()| self.history.lock().acknowledge_all());
+        !self.is_disk_limited && !self.has_disk_failed()
+    }
+}

@@ -1,0 +1,135 @@
+//! One seed's store, and what happens to it between its lives.
+
+use std::sync::Arc;
+
+use fastrand::Rng;
+use ferric_runtime::sim::probe::{mark, set_broken};
+
+use crate::checks::Checks;
+use crate::coverage::Coverage;
+use crate::damage::{self, Unreadable};
+use crate::history::History;
+use crate::life::{self, Remains};
+use crate::machine::Machine;
+use crate::model::State;
+use crate::plan::{Plan, Settings, one_in, pick};
+use crate::process::{BACKUP_DIR, Process};
+use crate::{archive, clock, files};
+
+/// With this fault, the engine writes as release 0.3.0 did.
+const OLD_RELEASE: &str = "no opening frame";
+
+pub struct World {
+    rng: Rng,
+    /// The deliberate fault that the checks should detect.
+    fault: Option<&'static str>,
+    machine: Machine,
+    history: History,
+    shards: u16,
+    last_id: u64,
+    /// See [`Checks::is_old`].
+    is_old: bool,
+    pub coverage: Coverage,
+}
+
+impl World {
+    pub fn new(seed: u64, fault: Option<&'static str>) -> World {
+        let mut rng = Rng::with_seed(seed);
+        let plan = Arc::new(Plan::draw(&mut rng));
+        log::info!("{plan:?}");
+        fault.inspect(|name| set_broken(name, true));
+        World {
+            shards: rng.u16(1..=3),
+            rng,
+            fault,
+            machine: Machine::new(&plan),
+            history: History::starting_with(State::default()),
+            last_id: 0,
+            is_old: false,
+            coverage: Coverage::default(),
+        }
+    }
+
+    /// Runs the next life, and checks what it leaves.
+    pub fn live(&mut self) {
+        mark("a life begins");
+        let World { rng, machine, .. } = self;
+        clock::pass(pick(rng, &[0, 0, 2000, 360_000]));
+        clock::avoid_deadline();
+        if one_in(rng, 6) {
+            self.shards = rng.u16(1..=3);
+        }
+        let settings = Settings::draw(rng, &machine.plan, self.shards);
+        let lost = if one_in(rng, 6) { rng.usize(1..=2) } else { 0 };
+        let unreadable = Unreadable::checkpoints(rng, &machine.disk, lost);
+        let is_old = machine.plan.has_old_lives && !one_in(rng, 4);
+        log::info!("old release: {is_old}, {lost} checkpoints lost, {unreadable:?}");
+        if self.is_old {
+            // This start may number the frames from 1 again.
+            self.history.committed.frame = 0;
+        }
+
+        set_broken(OLD_RELEASE, is_old || self.fault == Some(OLD_RELEASE));
+        let remains = life::run(rng, machine, self.history.clone(), settings, &mut self.last_id);
+        set_broken(OLD_RELEASE, self.fault == Some(OLD_RELEASE));
+        self.is_old = is_old || self.is_old && !remains.has_written;
+        unreadable.heal(&remains.machine.disk);
+        files::clear(&remains.machine.disk, BACKUP_DIR).expect("an unfinished backup is removed");
+        log::debug!("files: {:?}", remains.machine.disk.file_names());
+        self.examine(remains, settings.quiet());
+    }
+
+    /// Runs the checks, and chooses the store for the next life.
+    fn examine(&mut self, remains: Remains, settings: Settings) {
+        clock::avoid_deadline();
+        self.machine = remains.machine;
+        self.history = remains.history;
+        let World { rng, machine, history, .. } = self;
+        let mut checks = Checks { rng, machine, history, settings, is_old: self.is_old };
+        checks.recoveries(&mut self.coverage);
+        let state = checks.history.current();
+        if one_in(checks.rng, 3) {
+            let expected = state.contents();
+            damage::check(checks.rng, &machine.copy(), settings, &expected, remains.is_closed);
+        }
+        // A full disk takes no expiry marks.
+        if !machine.plan.can_fill_disk() && one_in(checks.rng, 4) {
+            checks.clock_behind();
+        }
+        let mut successors = Vec::new();
+        if let Some((backup, state)) = remains.backup {
+            checks.assert_has(&backup, &state, "the backup");
+            successors.push((Machine { archive: Arc::clone(&machine.archive), ..backup }, state));
+        }
+        if files::exists(&machine.disk, &files::path("STORE")) {
+            if machine.plan.has_archive && one_in(checks.rng, 3) {
+                successors.push((checks.restore(), state.clone()));
+            }
+            if one_in(checks.rng, 12) {
+                successors.push((checks.salvage(), state));
+            }
+        }
+        if let Some((machine, state)) = self.rng.choice(successors)
+            && one_in(&mut self.rng, 4)
+        {
+            self.continue_with(&machine, state, settings);
+        }
+    }
+
+    /// Replaces the store with a backup, a restore or a salvage, as an operator would.
+    fn continue_with(&mut self, machine: &Machine, state: State, settings: Settings) {
+        log::info!("the store is replaced");
+        mark("the store is replaced");
+        self.history = History::starting_with(state);
+        self.machine = machine.copy();
+        if machine.plan.has_archive {
+            let settings = Settings { is_archived: true, ..settings };
+            let mut process = Process::start(machine, settings).expect("the replacement starts");
+            // `catch_up` checks the outcome.
+            process.archiving.iter().for_each(|it| it.archiver.take_over(Box::new(drop)));
+            archive::catch_up(&mut process);
+            self.machine = machine.copy();
+            process.discard();
+        }
+    }
+}

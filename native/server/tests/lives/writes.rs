@@ -1,0 +1,136 @@
+//! Draws the writes of a life.
+
+use fastrand::Rng;
+
+use crate::clock::{DEADLINE_INTERVAL_MS, next_deadline_ms};
+use crate::files::BLOCK;
+use crate::kinds::{Item, Kind};
+use crate::model::{DATABASES, Key, State, Write};
+use crate::plan::{Change, Plan, one_in, pick};
+
+/// Every check reads all values, so they stay short.
+const MAX_ITEMS: usize = 32;
+/// More than the headers and the key of a frame with one string.
+const OVERHEAD_BYTES: u64 = 200;
+
+pub struct Writes<'w> {
+    pub rng: &'w mut Rng,
+    pub plan: &'w Plan,
+    pub state: &'w State,
+    pub last_id: &'w mut u64,
+    /// The end of the log.
+    pub written: u64,
+}
+
+impl Writes<'_> {
+    /// Several writes are a transaction. `None` if no key is suitable.
+    pub fn draw(&mut self, change: Change) -> Option<Vec<Write>> {
+        let segment_bytes = self.plan.segment_bytes;
+        Some(vec![match change {
+            Change::Set => self.set_small(),
+            Change::Add => self.add(),
+            Change::Remove => self.remove()?,
+            Change::Delete => Write::Delete(vec![self.existing(|_| true)?]),
+            Change::Transaction => {
+                return Some(vec![self.add(), self.set_small(), self.set_small()]);
+            }
+            Change::FillSegment => {
+                let free = segment_bytes - self.written.next_multiple_of(BLOCK) % segment_bytes;
+                let left = pick(self.rng, &[0, BLOCK, 2 * BLOCK]);
+                self.set(free.saturating_sub(left + OVERHEAD_BYTES))
+            }
+            Change::ExceedSegment => {
+                let len = self.rng.u64(segment_bytes - BLOCK..segment_bytes * 9 / 4);
+                self.set(len)
+            }
+            Change::Shrink => {
+                let strings = self.state.values.iter().filter(|(key, _)| key.kind == Kind::String);
+                let (key, _) = strings.max_by_key(|(_, value)| value.items[0].text.len())?;
+                Write::Set(*key, self.item(0), None)
+            }
+            Change::DeleteAll => {
+                let keys: Vec<Key> = self.state.values.keys().copied().collect();
+                let of_db = keys.chunk_by(|one, other| one.db == other.db);
+                return (!keys.is_empty())
+                    .then(|| of_db.map(|it| Write::Delete(it.into())).collect());
+            }
+            Change::Flush if self.rng.bool() => Write::FlushAll,
+            Change::Flush => Write::Flush(self.rng.u8(..DATABASES)),
+            Change::Swap => Write::Swap,
+            Change::Rename => {
+                let from = self.existing(|_| true)?;
+                Write::Rename(from, Key { number: self.rng.u8(..=self.plan.keys_per_kind), ..from })
+            }
+            Change::Copy => {
+                let from = self.existing(|key| key.kind <= Kind::Json)?;
+                Write::Copy(from, Some(self.key(from.kind)).filter(|to| *to != from)?)
+            }
+            Change::Expire => self.expire()?,
+        }])
+    }
+
+    fn key(&mut self, kind: Kind) -> Key {
+        let db = u8::from(one_in(self.rng, 4));
+        Key { db, kind, number: self.rng.u8(..self.plan.keys_per_kind) }
+    }
+
+    fn existing(&mut self, is_suitable: impl Fn(&Key) -> bool) -> Option<Key> {
+        self.rng.choice(self.state.values.keys().copied().filter(is_suitable).collect::<Vec<_>>())
+    }
+
+    fn item(&mut self, len: usize) -> Item {
+        *self.last_id += 1;
+        Item::new(self.rng, *self.last_id, len)
+    }
+
+    fn small_len(&mut self) -> usize {
+        // Records of equal length are updated in place.
+        if self.rng.bool() { 16 } else { self.rng.usize(..self.plan.max_item_bytes) }
+    }
+
+    fn deadline(&mut self) -> u64 {
+        next_deadline_ms() + pick(self.rng, &[0, 0, 1, 5]) * DEADLINE_INTERVAL_MS
+    }
+
+    fn set(&mut self, len: u64) -> Write {
+        let expiry_ms = one_in(self.rng, 5).then(|| self.deadline());
+        Write::Set(self.key(Kind::String), self.item(len as usize), expiry_ms)
+    }
+
+    fn set_small(&mut self) -> Write {
+        let len = self.small_len();
+        self.set(len as u64)
+    }
+
+    fn add(&mut self) -> Write {
+        let kind = pick(self.rng, &self.plan.kinds);
+        let key = self.key(kind);
+        match self.state.values.get(&key).map(|value| value.items.len()) {
+            None if kind.create("key").is_some() => Write::Create(key),
+            Some(len @ MAX_ITEMS..) if kind.can_remove() => Write::Remove(key, 0..len * 3 / 4),
+            Some(MAX_ITEMS..) => Write::Delete(vec![key]),
+            _ => {
+                let count = if kind.adds_several() { pick(self.rng, &[1, 1, 3, 10]) } else { 1 };
+                let len = self.small_len();
+                Write::Add(key, (0..count).map(|_| self.item(len)).collect())
+            }
+        }
+    }
+
+    fn remove(&mut self) -> Option<Write> {
+        let key = self.existing(|key| key.kind.can_remove())?;
+        let len = Some(self.state.values[&key].items.len()).filter(|len| *len > 0)?;
+        let start = if key.kind == Kind::List { 0 } else { self.rng.usize(..len) };
+        Some(Write::Remove(key, start..self.rng.usize(start + 1..=len)))
+    }
+
+    fn expire(&mut self) -> Option<Write> {
+        let key = self.existing(|_| true)?;
+        Some(if key.kind == Kind::Fields && !one_in(self.rng, 4) {
+            let index = self.rng.usize(..self.state.values[&key].items.len());
+            Write::ExpireField(key, index, self.deadline())
+        } else {
+            Write::Expire(key, (!one_in(self.rng, 4)).then(|| self.deadline()))
+        })
+    }
+}
