@@ -10,6 +10,7 @@
 //! when it is opened, so what a crash leaves of a backup never passes for one. Its
 //! [extent](crate::log::extent) does the same for a copy that was cut short.
 
+use std::collections::BTreeMap;
 use std::fmt::{Display, Formatter};
 use std::io::{ErrorKind, Result as IoResult};
 use std::path::{Path, PathBuf};
@@ -123,6 +124,9 @@ pub(crate) struct Backup {
     pub(crate) links_remote: bool,
     /// Files made so far.
     names: Vec<PathBuf>,
+    /// The lengths of the sealed log segments without their hints. A linked file's hint may not be
+    /// durable, and a store can do without it.
+    required_lens: BTreeMap<String, u64>,
     /// Whether this backup created the directory.
     made: bool,
     summary: BackupSummary,
@@ -157,6 +161,7 @@ impl Backup {
             is_temporary,
             links_remote: false,
             names,
+            required_lens: BTreeMap::new(),
             made: false,
             summary,
         }
@@ -271,7 +276,9 @@ impl Backup {
         let mut extent = Extent { log_id: self.files.log_id, log_end, files: Vec::new() };
         for path in self.names.iter().filter(|path| **path != unfinished) {
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            extent.files.push((name, self.files.open(path, OpenMode::Read)?.len()?));
+            let len = self.files.open(path, OpenMode::Read)?.len()?;
+            let len = self.required_lens.get(&name).map_or(len, |required| len.min(*required));
+            extent.files.push((name, len));
         }
         self.write(EXTENT_FILE, &extent.encode())?;
         flag_as_backup(&*self.files.open(&unfinished, OpenMode::Write)?).map(drop)
@@ -303,6 +310,10 @@ impl Backup {
             } else if state.is_remote {
                 self.add_remote(&from, file, &mut copies)?;
             } else {
+                if self.is_in_log(state.number) {
+                    let name = from.file_name().unwrap_or_default().to_string_lossy();
+                    self.required_lens.insert(name.into_owned(), covered);
+                }
                 // A hint is complete once there is a summary.
                 let complete = state.summary.map_or(covered, |_| u64::MAX);
                 self.link_or_copy(&from, file, complete, &mut copies)?;

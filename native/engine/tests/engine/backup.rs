@@ -356,3 +356,19 @@ fn companion_files_are_copied_by_backup_and_salvage() {
     salvage(Path::new("/copy"), Path::new("/saved"), &mut settings).expect("salvaged");
     assert_eq!(text("/saved/users").as_deref(), Some(&b"somebody"[..]));
 }
+
+#[test]
+fn a_backup_opens_although_a_power_cut_has_undone_a_linked_hint() {
+    let _simulation = simulated();
+    let io = SimIo::new();
+    let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
+    for key in [b"a", b"b"] {
+        assert!(wait(&engine, put(&engine, key, &[1; 50_000]).expect("put")));
+    }
+    let sealed = io.open(Path::new("/store/segment-000000000000"), OpenMode::Write).expect("open");
+    sealed.write_all_at(b"the beginning of a hint", 64 << 10).expect("write");
+    backup(&engine, Path::new("/backup")).expect("a backup");
+    let image = io.crash_images(0, 1).remove(0);
+    let restored = Engine::open(at("/backup", quiet(Arc::new(image)))).expect("it opens");
+    assert_eq!(get(&restored, b"a"), Some(vec![1; 50_000]));
+}
