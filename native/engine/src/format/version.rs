@@ -8,7 +8,8 @@ use std::io::{ErrorKind, Result};
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::base::io::{Io, OpenMode};
+use crate::base::io::{File, Io, OpenMode};
+use crate::base::probe::broken;
 use crate::format::names::{MANIFEST_FILE, NEW_MANIFEST_FILE};
 use crate::format::record::manifest::Manifest;
 
@@ -78,7 +79,12 @@ pub(crate) fn write_manifest(
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    io.open(&unfinished, OpenMode::Create)?.write_durable(&manifest.encode(format), 0)?;
+    let write = if broken!("the manifest is not synced") {
+        File::write_all_at
+    } else {
+        File::write_durable
+    };
+    write(&*io.open(&unfinished, OpenMode::Create)?, &manifest.encode(format), 0)?;
     io.rename(&unfinished, &dir.join(MANIFEST_FILE))?;
     io.sync_dir(dir)
 }

@@ -179,7 +179,9 @@ impl Log {
         let position = tail.frame_start;
         drop(tail);
         // Without the lock: copying a large value takes long.
-        self.reservation.wait_for_writers(position);
+        if !broken!("copying writers are not awaited") {
+            self.reservation.wait_for_writers(position);
+        }
         self.submitted.store(position, Ordering::Release);
         (frames, opening)
     }
@@ -344,8 +346,11 @@ impl Committer {
             (finish_frame(start, header), std::slice::from_raw_parts(start, len as usize))
         };
         self.log.notify_frame(&header);
+        if broken!("a frame is acknowledged before it is written") && kind == FrameKind::Records {
+            self.publish(Durable::behind(sealed), self.number + 1);
+        }
         // A retried frame keeps its number.
-        file.write_frames(bytes, offset, submission).inspect_err(|_| self.number -= 1)?;
+        write_frames(file, bytes, offset, submission).inspect_err(|_| self.number -= 1)?;
         self.term = header.term();
         Ok((len, records))
     }
@@ -405,6 +410,9 @@ impl Committer {
     /// Ends the log with a close frame, so that corruption of the frame before it cannot be
     /// mistaken for a torn write. An empty log has nothing to protect.
     fn close(&mut self) -> Result<()> {
+        if broken!("no closing frame") {
+            return Ok(());
+        }
         if self.number == 0 || !self.waiting.is_empty() || self.log.is_shared() {
             return Ok(());
         }
@@ -424,6 +432,15 @@ impl Committer {
         }
         Ok(())
     }
+}
+
+/// [`File::write_frames`] with its deliberate faults.
+fn write_frames(file: &dyn File, bytes: &[u8], offset: u64, submission: Submission) -> Result<()> {
+    if broken!("a frame is not synced") {
+        return file.write_all_at(bytes, offset);
+    }
+    let written = file.write_frames(bytes, offset, submission);
+    if broken!("the log continues after a failure") { Ok(()) } else { written }
 }
 
 /// Fills in the checksums of a frame's records and its header; returns how many records there are.

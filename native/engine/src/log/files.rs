@@ -13,6 +13,7 @@ use memmap2::MmapMut;
 use crate::Lsn;
 use crate::base::io::{File, Io, OpenFiles, OpenMode, is_full, write_in_chunks};
 use crate::base::platform::{Os, Platform};
+use crate::base::probe::broken;
 use crate::base::tuning::Tuning;
 use crate::format::address::{MERGED, Region, position, region};
 use crate::format::names::{
@@ -248,7 +249,9 @@ impl Files {
     /// Takes the spare file, if there is one. It keeps its name until the caller renames it and
     /// resets the state.
     fn take_spare(&self) -> bool {
-        self.spare.compare_exchange(READY, TAKEN, Ordering::AcqRel, Ordering::Relaxed).is_ok()
+        let taken =
+            if broken!("a spare file is replaced while it is taken") { NONE } else { TAKEN };
+        self.spare.compare_exchange(READY, taken, Ordering::AcqRel, Ordering::Relaxed).is_ok()
     }
 
     pub(crate) fn has_spare(&self) -> bool {
@@ -374,7 +377,12 @@ impl Files {
         drop(allocated_end);
         let (log_id, shift, region) = (self.log_id, self.shift, Region::Log);
         let header = SegmentHeader { log_id, id, span, shift, previous_end, region };
-        file.write_durable(&header.encode(), 0).inspect_err(|_| {
+        let write = if broken!("a segment header is not synced") {
+            File::write_all_at
+        } else {
+            File::write_durable
+        };
+        write(&*file, &header.encode(), 0).inspect_err(|_| {
             *self.allocated_end.lock() = id << self.shift;
             if spare {
                 self.spare.store(READY, Ordering::Release);
@@ -384,7 +392,9 @@ impl Files {
         if spare {
             self.spare.store(NONE, Ordering::Release);
         }
-        self.sync_dir(&self.dir)?;
+        if !broken!("a segment's name is not synced") {
+            self.sync_dir(&self.dir)?;
+        }
         Ok((file, source))
     }
 

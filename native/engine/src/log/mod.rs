@@ -419,7 +419,9 @@ impl Log {
         if !is_in_log(address) || to < from || !is_short || !self.takes_writes() {
             return false;
         }
-        let Some(claim) = self.reservation.reopen(shard.into(), address) else { return false };
+        let is_broken = broken!("a sealed record is updated in place") && address >= self.durable();
+        let claimed = if is_broken { address.max(self.submitted()) } else { address };
+        let Some(claim) = self.reservation.reopen(shard.into(), claimed) else { return false };
         if to > from
             && !self.reservation.extend(&claim, address + from, to - from, self.limit(Tier::Write))
         {
@@ -475,7 +477,7 @@ impl Log {
     /// Whether `len` more bytes would exceed the limit on unsynced bytes. A write counts with at
     /// most half of the limit, so that a long one gets through between the writes of others.
     fn is_behind(&self, tail: &Tail, len: u64) -> bool {
-        let is_behind = self.exceeds_undurable(tail, len);
+        let is_behind = self.exceeds_undurable(tail, len) && !broken!("writers never wait");
         if is_behind {
             self.longest_delayed.fetch_max(len, Ordering::Relaxed);
         }

@@ -1,7 +1,7 @@
 //! After a crash, a failed call or corruption, multi-record values either have their state after
 //! some number of whole commands, or are reported as errors.
 //!
-//! `FERRIC_TEST_SEED` and `FERRIC_TEST_ROUNDS` work as in `crash.rs`.
+//! `FERRIC_TEST_SEED` and `FERRIC_TEST_ROUNDS` choose other, and more, workloads.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

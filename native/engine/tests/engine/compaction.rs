@@ -333,60 +333,6 @@ impl Work {
     }
 }
 
-/// After a power cut before any call of writes, compactions and checkpoints, every acknowledged
-/// write is present, with or without the checkpoints.
-#[test]
-fn acknowledged_writes_survive_a_crash_during_compaction() {
-    let (mut images, seeds) = (0, first_seed()..first_seed() + rounds(3));
-    for seed in seeds {
-        let io = SimIo::new();
-        let history = Arc::new(History::default());
-        let failures: Arc<Mutex<Vec<String>>> = Arc::default();
-        let count = Arc::new(AtomicUsize::new(0));
-        let mut model = Model::default();
-        history.push(&model);
-        let engine = open(&io);
-        let (watch, errors, counter) =
-            (Arc::clone(&history), Arc::clone(&failures), Arc::clone(&count));
-        io.on_call(Box::new(move |io, number| {
-            let _processor = one_processor();
-            let acked = watch.acked.load(Ordering::SeqCst);
-            for (at, image) in io.crash_images(seed << 32 | number, 4).iter().enumerate() {
-                if number.is_multiple_of(2) {
-                    files(image, "/checkpoint-")
-                        .iter()
-                        .for_each(|path| image.remove(path).expect("remove"));
-                }
-                counter.fetch_add(1, Ordering::Relaxed);
-                if let Err(reason) = watch.check_image(image, acked) {
-                    errors.lock().push(format!("seed {seed}, call {number}, image {at}: {reason}"));
-                }
-            }
-        }));
-        let mut work = Work::new(seed);
-        for _ in 0..12 {
-            for _ in 0..work.rng.below(12) {
-                work.step(&engine, &mut model, &history);
-            }
-            if work.rng.one_in(2) {
-                sync_all(&engine);
-                history.ack();
-            }
-            if work.rng.one_in(3) {
-                checkpoint(&engine);
-            } else {
-                merge(&engine).expect("merge");
-            }
-            let failures = failures.lock();
-            assert!(failures.is_empty(), "{}", failures.join("\n"));
-        }
-        close(&engine);
-        images += count.load(Ordering::Relaxed);
-        assert!(failures.lock().is_empty(), "{}", failures.lock().join("\n"));
-    }
-    println!("{images} images");
-}
-
 /// Each call of a compaction fails, alone and with all that follow. That fails the compaction, or
 /// the log if the call is the log's. Nothing is lost, even if the power then fails.
 #[test]

@@ -14,7 +14,6 @@ mod cloud;
 mod commit;
 mod compaction;
 mod concurrency;
-mod crash;
 mod damage;
 mod disk_space;
 mod disks;

@@ -29,7 +29,7 @@ pub struct Checks<'c> {
     pub machine: &'c Machine,
     pub history: &'c mut History,
     pub settings: Settings,
-    /// The log may end as an old release left it, so only a checkpoint knows its frame numbers.
+    /// The log may end as an old release left it, so the sources can continue differently.
     pub is_old: bool,
 }
 
@@ -39,8 +39,6 @@ struct Recovery {
     event: Event,
     position: LogPosition,
     contents: Contents,
-    /// Whether the newest checkpoint's footer was readable.
-    had_footer: bool,
 }
 
 impl Checks<'_> {
@@ -66,13 +64,11 @@ impl Checks<'_> {
         let segment_bytes = self.machine.plan.segment_bytes;
         let end = files::log_end(&self.machine.disk, segment_bytes, first.position.frame);
         let committed = self.history.committed;
-        for Recovery { source, event, position, contents, had_footer } in &all {
+        for Recovery { source, event, position, contents } in &all {
             let what = format!("{end:?}, {source:?}, {event:?}");
             let expected = &all[0].contents;
             assert!(contents == expected, "{what} differs:{}", differences(contents, expected));
-            if !self.is_old || *had_footer {
-                assert!(position.frame >= committed.frame, "{what}: {position:?} < {committed:?}");
-            }
+            assert!(position.frame >= committed.frame, "{what}: {position:?} < {committed:?}");
             if !self.is_old {
                 let is_after = position.address >= committed.address;
                 assert!(is_after, "{what}: {position:?} < {committed:?}");
@@ -101,7 +97,6 @@ impl Checks<'_> {
     fn recover(&mut self, wanted: Source) -> Recovery {
         let copy = self.machine.copy();
         let (settings, unreadable) = self.steer(&copy, wanted);
-        let had_footer = unreadable.is_none() && !files::checkpoints(&copy.disk).is_empty();
         let event = pick(self.rng, &EVENTS);
         log::info!("copy: {wanted:?}, {event:?}, {} shards, {unreadable:?}", settings.shards);
         let start = if event == Event::Conversion { Process::start_node } else { Process::start };
@@ -114,7 +109,11 @@ impl Checks<'_> {
         let result = match event {
             Event::Backup => process.back_up().expect("a backup"),
             Event::Snapshot => copy_snapshot(&process),
-            Event::Nothing => copy.after_power_cut(self.rng),
+            Event::Nothing => {
+                let end = files::log_end(&copy.disk, copy.plan.segment_bytes, position.frame);
+                assert_ne!(end, LogEnd::Torn, "a later write could complete the torn frame");
+                copy.after_power_cut(self.rng)
+            }
             Event::SmallWrite | Event::LargeWrite | Event::Conversion => {
                 let is_large = event == Event::LargeWrite;
                 let eighths = if is_large { pick(self.rng, &[7, 9]) } else { 0 };
@@ -136,20 +135,24 @@ impl Checks<'_> {
         let start = if one_in(self.rng, 4) { Process::start_node } else { start };
         let mut again = start(&result, settings).expect("a copy starts again");
         let next = again.engine().committed();
-        assert!(self.is_old || next.frame >= position.frame, "{next:?} < {position:?}");
+        assert!(next.frame >= position.frame, "{next:?} < {position:?}");
         again.assert_contents(&contents, "a copy's second start");
         if one_in(self.rng, 4) {
             assert_flush_frees_pages(&mut again);
         }
         again.discard();
         assert!(contents.remove(&PROBE_KEY) == written.reading(PROBE_KEY), "a write is missing");
-        Recovery { source, event, position, contents, had_footer }
+        Recovery { source, event, position, contents }
     }
 
     /// A key that a client has seen expired stays gone when the clock is set back.
-    pub fn clock_behind(&mut self) {
+    pub fn clock_behind(&mut self, machine: &Machine) {
+        // A full disk takes no expiry marks.
+        if machine.plan.can_fill_disk() {
+            return;
+        }
         let state = self.history.current();
-        let copy = self.machine.copy();
+        let copy = machine.copy();
         let source = pick(self.rng, &SOURCES);
         let (settings, _) = self.steer(&copy, source);
         log::info!("clock behind: {source:?}");
@@ -163,6 +166,38 @@ impl Checks<'_> {
         assert!(found == expected, "with the clock behind:{}", differences(&found, &expected));
         process.discard();
         sim::set_wall_clock_lag(Duration::ZERO);
+    }
+
+    /// The log of an emptied store returns to a short file, whatever its past.
+    pub fn shrinking(&self) {
+        let plan = &self.machine.plan;
+        // A file is up to four times as long as its frames.
+        let max_bytes = 4 * plan.tuning.initial_file_bytes;
+        if max_bytes > plan.segment_bytes {
+            return;
+        }
+        log::info!("shrinking");
+        let copy = self.machine.copy();
+        let settings = Settings { has_maintenance: true, has_spares: true, ..self.settings };
+        let mut process = Process::start(&copy, settings).expect("a copy starts");
+        assert_flush_frees_pages(&mut process);
+        let is_small = |_| {
+            assert!(process.sync());
+            clock::pass(10_000);
+            let log = files::log_segments(&copy.disk).into_iter().map(files::segment_path);
+            let lens =
+                log.chain([files::path("spare")]).map(|it| files::read(&copy.disk, &it).len());
+            lens.sum::<usize>() as u64 <= max_bytes
+        };
+        assert!(
+            (0..40).any(is_small),
+            "{} bytes in {:?}",
+            copy.disk.used(),
+            copy.disk.file_names()
+        );
+        mark("an emptied store shrinks");
+        process.discard();
+        clock::avoid_deadline();
     }
 
     /// The store still owns its archive. Returns a restore of that, with the archive.
@@ -181,7 +216,7 @@ impl Checks<'_> {
         Machine { archive: copy.archive, ..restored }
     }
 
-    pub fn salvage(&self) -> Machine {
+    pub fn salvage(&mut self) -> Machine {
         log::info!("salvage");
         let copy = self.machine.copy();
         tools::stat(Path::new(DIR), &mut copy.tool()).expect("`stat` describes the store");
@@ -189,6 +224,7 @@ impl Checks<'_> {
         assert_eq!(report.expect("a salvage").changed, [], "an intact store is salvaged whole");
         let salvaged = copy.export(SALVAGE_DIR);
         self.assert_has(&salvaged, &self.history.current(), "the salvaged store");
+        self.clock_behind(&salvaged);
         mark("the store is salvaged");
         salvaged
     }
@@ -204,7 +240,9 @@ impl Checks<'_> {
 /// `check` finds nothing worse than a torn hint or a lost checkpoint.
 fn assert_intact(machine: &Machine) {
     if files::exists(&machine.disk, &files::path("STORE")) {
-        let found = machine.copy().check().expect("`check` reads the store").corruptions;
+        let report = machine.copy().check().expect("`check` reads the store");
+        assert_eq!(report.refusal, None);
+        let found = report.corruptions;
         assert!(found.iter().all(|it| it.impact == Impact::Harmless), "`check` reports {found:?}");
     }
 }

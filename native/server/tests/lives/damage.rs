@@ -1,5 +1,6 @@
 //! Damages files: checkpoints, which a store can do without, and the log, which it cannot.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use fastrand::Rng;
@@ -7,10 +8,12 @@ use ferric_engine::io::Io;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::tools::Impact;
 use ferric_runtime::sim::probe::mark;
+use ferric_test_support::eventually;
 
+use crate::clock;
 use crate::files::{self, BLOCK};
 use crate::machine::Machine;
-use crate::model::{Contents, differences};
+use crate::model::{Contents, Key};
 use crate::plan::{Settings, one_in, pick};
 use crate::process::Process;
 
@@ -47,43 +50,89 @@ impl Unreadable {
 enum Damage {
     FlipInFrame,
     FlipInFrameHeader,
-    FlipInSegmentHeader,
     WipeFrame,
+    /// An intact frame with another number, as from a diverged copy of the store.
+    ForeignFrame,
+    /// An intact record with other contents, as an earlier torn frame can leave it.
+    ForeignRecord,
+    FlipInSegmentHeader,
     CutPadding,
     CutFrames,
     RemoveSegment,
     RemoveManifest,
 }
 
-/// Damages the log. Returns whether a loss must be noticed, or `None` if there is no frame.
-fn damage_log(rng: &mut Rng, disk: &SimIo, is_closed: bool) -> Option<bool> {
+const DAMAGES: [Damage; 10] = {
     use Damage::*;
-    let segments = files::log_segments(disk);
-    let id = *if rng.bool() { segments.last() } else { rng.choice(&segments) }?;
-    let path = files::segment_path(id);
-    let mut bytes = files::read(disk, &path);
-    let frames = files::frames(&bytes);
-    let most = pick(rng, &[1, 2, usize::MAX]);
-    let later_frames = rng.choice(0..frames.len().min(most))?;
-    let frame = &frames[frames.len() - 1 - later_frames];
-    let frame = frame.start as usize..bytes.len().min(frame.end as usize);
-    let all = [
+    [
         FlipInFrame,
         FlipInFrameHeader,
-        FlipInSegmentHeader,
         WipeFrame,
+        ForeignFrame,
+        ForeignRecord,
+        FlipInSegmentHeader,
         CutPadding,
         CutFrames,
         RemoveSegment,
         RemoveManifest,
-    ];
-    let damage = pick(rng, &all);
+    ]
+};
+
+/// What a start owes after some damage.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Duty {
+    /// Damage to the very end of the log looks like an earlier crash.
+    Nothing,
+    NoWrongAnswer,
+    Refusal,
+}
+
+fn renumber(frame: &mut [u8]) {
+    frame[42] ^= 1;
+    let checksum = crc32c::crc32c(&frame[8..64]);
+    frame[4..8].copy_from_slice(&checksum.to_le_bytes());
+}
+
+/// Changes the last byte of the frame's first record, if it has a whole one.
+fn replace_record(frame: &mut [u8]) -> Option<()> {
+    let address = files::word(frame, 16) + 64;
+    let lens = files::word(frame, 68);
+    let record = frame.get_mut(64..96 + lens as u32 as usize + (lens >> 32) as usize)?;
+    *record.last_mut()? ^= 1;
+    let checksum = crc32c::crc32c_append(crc32c::crc32c(&address.to_le_bytes()), &record[4..]);
+    record[..4].copy_from_slice(&checksum.to_le_bytes());
+    Some(())
+}
+
+/// `None` if the log has no suitable place.
+fn damage_log(rng: &mut Rng, disk: &SimIo, is_closed: bool) -> Option<Duty> {
+    use Damage::*;
+    let mut near_end = |count: usize| {
+        let most = pick(rng, &[1, 2, usize::MAX]);
+        rng.choice(0..count.min(most))
+    };
+    let segments = files::log_segments(disk);
+    let later_segments = near_end(segments.len())?;
+    let path = files::segment_path(segments[segments.len() - 1 - later_segments]);
+    let mut bytes = files::read(disk, &path);
+    let frames = files::frames(&bytes);
+    let later_frames = near_end(frames.len())?;
+    let frame = &frames[frames.len() - 1 - later_frames];
+    let frame = frame.start as usize..bytes.len().min(frame.end as usize);
+    // A rebuild reads all frames of the last segment.
+    let is_read = later_segments == 0 && later_frames > 0 && files::checkpoints(disk).is_empty();
+    let damage = pick(rng, &DAMAGES);
     log::info!("{damage:?} in {path:?} at {frame:?}, before {later_frames} frames");
     match damage {
         FlipInFrame => bytes[rng.usize(frame)] ^= 1,
         FlipInFrameHeader => bytes[frame.start + rng.usize(..64)] ^= 1,
-        FlipInSegmentHeader => bytes[rng.usize(..64)] ^= 1,
         WipeFrame => bytes[frame].iter_mut().take(BLOCK as usize).for_each(|byte| *byte = 0),
+        ForeignFrame | ForeignRecord if !is_read => return None,
+        // The first frame may have no predecessor to compare its number with.
+        ForeignFrame if frame.start == BLOCK as usize => return None,
+        ForeignFrame => renumber(&mut bytes[frame]),
+        ForeignRecord => replace_record(&mut bytes[frame])?,
+        FlipInSegmentHeader => bytes[rng.usize(..64)] ^= 1,
         CutPadding => bytes.truncate(frame.end),
         CutFrames => bytes.truncate(frame.start),
         RemoveSegment | RemoveManifest => {}
@@ -93,12 +142,13 @@ fn damage_log(rng: &mut Rng, disk: &SimIo, is_closed: bool) -> Option<bool> {
         RemoveManifest => disk.remove(&files::path("STORE")).expect("removed"),
         _ => files::replace(disk, &path, &bytes),
     }
-    // Damage to the very end of the log looks like an earlier crash.
-    let is_followed = Some(&id) != segments.last();
     Some(match damage {
-        FlipInFrame | FlipInFrameHeader | WipeFrame => is_followed || later_frames > 0 || is_closed,
-        CutPadding | CutFrames | RemoveSegment => is_followed,
-        FlipInSegmentHeader | RemoveManifest => true,
+        FlipInSegmentHeader | RemoveManifest => Duty::Refusal,
+        _ if later_segments > 0 => Duty::NoWrongAnswer,
+        CutPadding | CutFrames | RemoveSegment => Duty::Nothing,
+        _ if is_read => Duty::Refusal,
+        _ if later_frames > 0 || is_closed => Duty::NoWrongAnswer,
+        _ => Duty::Nothing,
     })
 }
 
@@ -114,33 +164,65 @@ pub fn check(
     if rng.bool() && !files::is_unopened_backup(&copy.disk) {
         files::checkpoints(&copy.disk).iter().for_each(|it| copy.disk.remove(it).expect("removed"));
     }
-    let Some(must_notice) = damage_log(rng, &copy.disk, is_closed) else { return };
-    let report = copy.check();
-    let impact = match &report {
-        Ok(report) => report.corruptions.iter().map(|it| it.impact).max(),
-        Err(_) => Some(Impact::Store),
-    };
-    let passes = impact <= Some(Impact::Harmless);
-    drop(copy.disk.lock(&files::path("LOCK")));
+    let Some(duty) = damage_log(rng, &copy.disk, is_closed) else { return };
+    let report = copy.check().expect("`check` reads a damaged store");
+    let passes = report.corruptions.iter().all(|it| it.impact == Impact::Harmless);
+    // `check` assumes that the number of shards does not change.
+    let shards = files::checkpoint_shards(&copy.disk).unwrap_or(settings.shards);
     let before = copy.disk.snapshot();
-    match Process::start(copy, settings) {
+    let mut process = match Process::start(copy, Settings { shards, ..settings }) {
+        Ok(process) => process,
         Err(error) => {
-            mark("a damaged store is refused");
-            assert!(!passes, "`check` passes a store that does not start: {error}");
+            assert!(!passes && report.refusal.is_some(), "`check` does not predict: {error}");
             assert_eq!(copy.disk.file_names(), before.file_names(), "after refusing: {error}");
             assert!(copy.disk.fingerprint() == before.fingerprint(), "changed a file: {error}");
+            return mark("a damaged store is refused");
         }
-        Ok(mut process) => {
-            mark("a damaged store starts");
-            assert!(impact != Some(Impact::Store), "it starts, but `check` says {report:?}");
-            match process.contents() {
-                Ok(found) if must_notice => {
-                    assert!(found == *expected, "unnoticed loss:{}", differences(&found, expected));
-                }
-                Ok(_) => {}
-                Err(error) => assert!(!passes, "`check` passes a damaged value: {error}"),
+    };
+    mark("a damaged store starts");
+    assert!(duty != Duty::Refusal, "the start overlooks damage");
+    assert_eq!(report.refusal, None, "`check` is wrong, since the store starts");
+    // KEYS omits a damaged key whose name is unreadable.
+    let mut keys: BTreeSet<Key> = expected.keys().copied().collect();
+    keys.extend(process.keys().unwrap_or_default());
+    for key in keys {
+        match process.read(key) {
+            Ok(found) => {
+                let is_right = found.as_ref() == expected.get(&key);
+                assert!(is_right || duty == Duty::Nothing, "{key:?} is wrong, without an error");
             }
-            process.discard();
+            Err(error) => assert!(!passes, "`check` passes a damaged value: {error}"),
         }
     }
+    process.discard();
+}
+
+/// Once the scrub has found a bad block in the open segment, the next start does not depend on it.
+pub fn check_open_segment(copy: &Machine, settings: Settings) {
+    log::info!("corruption in the open segment");
+    let settings = Settings { has_maintenance: true, ..settings };
+    let mut process = Process::start(copy, settings).expect("a copy starts");
+    for value in ["old", "new"] {
+        process.ask(&format!("SET rotting {value}")).expect("a write");
+        assert!(process.sync());
+    }
+    let path = files::segment_path(files::log_segments(&copy.disk).pop().expect("a segment"));
+    let bytes = files::read(&copy.disk, &path);
+    let Some(offset) = memchr::memmem::find(&bytes, b"rottingold") else {
+        return process.discard();
+    };
+    copy.disk.corrupt(&path, offset as u64, 1).expect("corrupted");
+    let ticket = process.engine().scrub_now();
+    eventually("the scrub ends", || process.engine().scrub_status().finished >= ticket);
+    [1001; 4].into_iter().for_each(clock::pass);
+    let image = copy.copy();
+    process.discard();
+    // The failing disk does not keep the block that the store has rewritten from memory.
+    if files::read(&image.disk, &path).get(offset) == Some(&bytes[offset]) {
+        image.disk.corrupt(&path, offset as u64, 1).expect("corrupted");
+    }
+    let mut process = Process::start(&image, settings).expect("it starts despite the bad block");
+    assert_eq!(process.ask("GET rotting"), Ok(vec!["new".into()]));
+    mark("a bad block is left behind");
+    process.discard();
 }

@@ -43,7 +43,7 @@ pub fn clear(disk: &SimIo, dir: &str) -> std::io::Result<()> {
 }
 
 /// The word at this offset, or 0 beyond the end.
-fn word(bytes: &[u8], offset: u64) -> u64 {
+pub fn word(bytes: &[u8], offset: u64) -> u64 {
     let word = bytes.get(offset as usize..).and_then(<[u8]>::first_chunk);
     word.copied().map_or(0, u64::from_le_bytes)
 }
@@ -57,6 +57,17 @@ pub fn checkpoints(disk: &SimIo) -> Vec<PathBuf> {
     let list = read(disk, &path("SEGMENTS"));
     let paths = [24, 32].map(|offset| path(&format!("checkpoint-{:012x}", word(&list, offset))));
     paths.into_iter().filter(|path| exists(disk, path)).collect()
+}
+
+/// A word of the newest checkpoint's footer.
+fn footer_word(disk: &SimIo, index: u64) -> Option<u64> {
+    let bytes = read(disk, checkpoints(disk).first()?);
+    let trailer = bytes.len() as u64 - 32;
+    Some(word(&bytes, trailer - word(&bytes, trailer + 8) + 8 * index))
+}
+
+pub fn checkpoint_shards(disk: &SimIo) -> Option<u16> {
+    footer_word(disk, 11).map(|shards| shards as u16)
 }
 
 pub fn segment_path(id: u64) -> PathBuf {
@@ -95,11 +106,7 @@ pub fn log_end(disk: &SimIo, segment_bytes: u64, next_frame: u64) -> LogEnd {
     let is_intact = |frame: &Range<u64>| word(&bytes, frame.start + 40) < next_frame;
     let last = frames(&bytes).into_iter().rfind(is_intact);
     let end = last.map_or(BLOCK, |frame| frame.end.next_multiple_of(BLOCK));
-    let checkpoint_end = checkpoints(disk).first().map_or(0, |path| {
-        let bytes = read(disk, path);
-        let trailer = bytes.len() as u64 - 32;
-        word(&bytes, trailer - word(&bytes, trailer + 8) + 48)
-    });
+    let checkpoint_end = footer_word(disk, 6).unwrap_or(0);
     if id + span < log_next {
         LogEnd::Compacted
     } else if checkpoint_end > id * segment_bytes + len {

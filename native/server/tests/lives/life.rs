@@ -1,10 +1,10 @@
 //! One life: a start, some actions, and an end at any I/O call.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use fastrand::Rng;
-use ferric_engine::Durability;
 use ferric_engine::io::sim::Fault;
+use ferric_engine::{Durability, Engine};
 use ferric_runtime::sim::{self, probe::mark};
 use ferric_runtime::sync::Mutex;
 use ferric_test_support::Deadline;
@@ -47,6 +47,7 @@ enum End {
 /// process itself runs on, but only the copy from that call is used.
 struct Death {
     rng: Rng,
+    engine: Weak<Engine>,
     is_near: bool,
     calls: u32,
     chosen: Option<(Machine, History)>,
@@ -68,7 +69,9 @@ impl Death {
         }
         if one_in(&mut self.rng, self.calls) {
             log::debug!("the process may die at call {number}");
-            self.chosen = Some((machine.copy(), history.lock().clone()));
+            let mut history = history.lock().clone();
+            self.engine.upgrade().inspect(|engine| history.committed.address = engine.durable());
+            self.chosen = Some((machine.copy(), history));
         }
     }
 }
@@ -99,8 +102,14 @@ pub fn run(
 
     let history = Arc::new(Mutex::new(history));
     let is_near = end == DuringStart;
-    let death =
-        Arc::new(Mutex::new(Death { rng: rng.fork(), is_near, calls: 0, chosen: None, fault }));
+    let death = Arc::new(Mutex::new(Death {
+        rng: rng.fork(),
+        engine: Weak::new(),
+        is_near,
+        calls: 0,
+        chosen: None,
+        fault,
+    }));
     let hook = (Arc::clone(&death), machine.clone(), Arc::clone(&history));
     machine
         .disk
@@ -117,6 +126,7 @@ pub fn run(
             process,
             history: Arc::clone(&history),
             last_id,
+            max_undurable: settings.max_undurable,
             is_disk_limited: capacity.is_some(),
             backup: None,
         }),
@@ -129,6 +139,7 @@ pub fn run(
         // Clients can now read what recovery has found.
         history.lock().acknowledge_all();
         first_frame = life.process.engine().committed().frame;
+        death.lock().engine = Arc::downgrade(life.process.engine());
         let last_actions = life.rng.u32(1..=4);
         for left in (0..actions).rev() {
             death.lock().is_near = left < last_actions && !matches!(end, DuringWrite | DuringClose);
@@ -167,6 +178,7 @@ struct Life<'l> {
     last_id: &'l mut u64,
     /// How seldom the client waits for its writes.
     sync_one_in: u32,
+    max_undurable: u64,
     is_disk_limited: bool,
     backup: Option<(Machine, State)>,
 }
@@ -272,10 +284,15 @@ impl Life<'_> {
             log::info!("  db {db}: {:.70} ({} bytes)", command.join(" "), command.concat().len());
         }
         self.history.lock().states.push(after.clone());
+        let written = self.process.engine().written();
         let reply = self.process.write(&commands);
         if self.allow(reply).is_none() {
             self.history.lock().states.pop();
             return false;
+        }
+        if change == Change::ExceedSegment {
+            let backlog = written.saturating_sub(self.process.engine().durable());
+            assert!(backlog <= self.max_undurable, "a write has passed {backlog} unsynced bytes");
         }
         if after.values != before.values {
             self.reply(|state| state.values == after.values);

@@ -120,8 +120,7 @@ impl Plan {
             kinds: (0..rng.u8(1..=4)).map(|_| pick(rng, &kinds)).collect(),
             keys_per_kind: pick(rng, &[1, 2, 2, 4]),
             max_item_bytes: pick(rng, &[20, 300, 300, 3000, 12_000]),
-            // An old store can lose its frame numbers, and its archive with them.
-            has_archive: !has_old_lives && one_in(rng, 3),
+            has_archive: one_in(rng, 4),
             has_tier: one_in(rng, 5),
             has_old_lives,
             weights,

@@ -163,6 +163,8 @@ impl Process {
 
     /// Ends the threads without the work of a clean shutdown. The machine is of no use afterwards.
     pub fn discard(self) {
+        let failure = self.engine().failure().unwrap_or_default();
+        assert!(!failure.contains("invariant"), "{failure}");
         self.engine().abandon("the test has discarded this process");
         drop(self.engine().close());
     }
@@ -244,16 +246,22 @@ impl Process {
         Ok(Some(Reading { text: texts.join(" "), expiry_ms: expiry.parse().ok() }))
     }
 
-    pub fn contents(&mut self) -> Result<Contents, String> {
-        let mut contents = Contents::new();
+    pub fn keys(&mut self) -> Result<Vec<Key>, String> {
+        let mut keys = Vec::new();
         for db in 0..DATABASES {
             self.select(db);
-            for name in self.ask("KEYS *")? {
-                let key = Key::parse(db, &name).expect("a key that was written");
-                let reading = self.read(key).map_err(|error| format!("{key:?}: {error}"))?;
-                let earlier = contents.insert(key, reading.expect("a listed key exists"));
-                assert!(earlier.is_none(), "{key:?} is listed twice");
-            }
+            let names = self.ask("KEYS *")?;
+            keys.extend(names.iter().map(|name| Key::parse(db, name).expect("a written key")));
+        }
+        Ok(keys)
+    }
+
+    pub fn contents(&mut self) -> Result<Contents, String> {
+        let mut contents = Contents::new();
+        for key in self.keys()? {
+            let reading = self.read(key).map_err(|error| format!("{key:?}: {error}"))?;
+            let earlier = contents.insert(key, reading.expect("a listed key exists"));
+            assert!(earlier.is_none(), "{key:?} is listed twice");
         }
         Ok(contents)
     }
@@ -287,7 +295,10 @@ impl Process {
     pub fn back_up(&self) -> Result<Machine, String> {
         let clear = || files::clear(&self.machine.disk, BACKUP_DIR).map_err(|it| it.to_string());
         clear()?;
-        outcome("a backup", |done| self.engine().backup(Path::new(BACKUP_DIR), Vec::new(), done))?;
+        let summary = outcome("a backup", |done| {
+            self.engine().backup(Path::new(BACKUP_DIR), Vec::new(), done)
+        })?;
+        assert!(summary.refusal.is_none(), "{summary:?}");
         let backup = self.machine.export(BACKUP_DIR);
         clear().map(|()| backup)
     }

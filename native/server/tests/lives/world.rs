@@ -16,8 +16,16 @@ use crate::plan::{Plan, Settings, one_in, pick};
 use crate::process::{BACKUP_DIR, Process};
 use crate::{archive, clock, files};
 
-/// With this fault, the engine writes as release 0.3.0 did.
-const OLD_RELEASE: &str = "no opening frame";
+/// With the first of these faults the engine writes as release 0.3.0 did, and with both as 0.2.0.
+const OLD_FAULTS: [&str; 2] =
+    ["no opening frame", "the durable position enters a segment without a file"];
+
+/// Switches on the first `count` old faults, and the others off unless they are under test.
+fn set_old_faults(count: usize, tested: Option<&str>) {
+    for (index, name) in OLD_FAULTS.into_iter().enumerate() {
+        set_broken(name, index < count || tested == Some(name));
+    }
+}
 
 pub struct World {
     rng: Rng,
@@ -62,17 +70,13 @@ impl World {
         let settings = Settings::draw(rng, &machine.plan, self.shards);
         let lost = if one_in(rng, 6) { rng.usize(1..=2) } else { 0 };
         let unreadable = Unreadable::checkpoints(rng, &machine.disk, lost);
-        let is_old = machine.plan.has_old_lives && !one_in(rng, 4);
-        log::info!("old release: {is_old}, {lost} checkpoints lost, {unreadable:?}");
-        if self.is_old {
-            // This start may number the frames from 1 again.
-            self.history.committed.frame = 0;
-        }
+        let old_faults = if machine.plan.has_old_lives { pick(rng, &[0, 1, 1, 2, 2]) } else { 0 };
+        log::info!("{old_faults} old faults, {lost} checkpoints lost, {unreadable:?}");
 
-        set_broken(OLD_RELEASE, is_old || self.fault == Some(OLD_RELEASE));
+        set_old_faults(old_faults, self.fault);
         let remains = life::run(rng, machine, self.history.clone(), settings, &mut self.last_id);
-        set_broken(OLD_RELEASE, self.fault == Some(OLD_RELEASE));
-        self.is_old = is_old || self.is_old && !remains.has_written;
+        set_old_faults(0, self.fault);
+        self.is_old = old_faults > 0 || self.is_old && !remains.has_written;
         unreadable.heal(&remains.machine.disk);
         files::clear(&remains.machine.disk, BACKUP_DIR).expect("an unfinished backup is removed");
         log::debug!("files: {:?}", remains.machine.disk.file_names());
@@ -92,9 +96,14 @@ impl World {
             let expected = state.contents();
             damage::check(checks.rng, &machine.copy(), settings, &expected, remains.is_closed);
         }
-        // A full disk takes no expiry marks.
-        if !machine.plan.can_fill_disk() && one_in(checks.rng, 4) {
-            checks.clock_behind();
+        if one_in(checks.rng, 4) {
+            checks.clock_behind(machine);
+        }
+        if one_in(checks.rng, 30) {
+            damage::check_open_segment(&machine.copy(), settings);
+        }
+        if one_in(checks.rng, 15) {
+            checks.shrinking();
         }
         let mut successors = Vec::new();
         if let Some((backup, state)) = remains.backup {

@@ -2,6 +2,7 @@
 
 use super::{HEADER as RECORD_HEADER, View, align_up, u32_at, u64_at};
 use crate::base::crc;
+use crate::base::probe::broken;
 use crate::format::version::Format;
 
 /// Length of a frame's header; the first record follows it.
@@ -222,7 +223,7 @@ pub(crate) fn read<'a>(
     if !walk.rest.is_empty() {
         return Err("frame has bytes after its last record");
     }
-    if !frame.has(checksums) {
+    if !frame.has(checksums) && !broken!("frame checksums are ignored") {
         return Err("frame checksum mismatch");
     }
     Ok((frame, records))

@@ -14,6 +14,7 @@ pub(crate) mod segments_file;
 pub(crate) mod summary;
 
 use crate::base::crc;
+use crate::base::probe::broken;
 use crate::format::address::{ALIGN, ChainLocation};
 
 /// Length of a record's header.
@@ -158,7 +159,7 @@ impl<'a> View<'a> {
     pub(crate) fn read(bytes: &'a [u8], address: u64) -> Result<View<'a>, &'static str> {
         let view = View::parse(bytes)?;
         let record = &bytes[..HEADER + view.key.len() + view.value.len()];
-        if checksum(address, record) != view.checksum {
+        if checksum(address, record) != view.checksum && !broken!("record checksums are ignored") {
             return Err("record checksum mismatch");
         }
         Ok(view)

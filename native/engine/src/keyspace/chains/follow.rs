@@ -86,7 +86,7 @@ pub(crate) fn follow(
                 rest = &rest[1..];
                 continue;
             };
-            let together = neighbours(rest, first.at + (place.end - place.offset));
+            let together = neighbours(rest, first.at + place.end.saturating_sub(place.offset));
             read(&place, &rest[..together], &mut walks);
             rest = &rest[together..];
         }

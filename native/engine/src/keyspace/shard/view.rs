@@ -7,6 +7,7 @@ use crossbeam_epoch::{Atomic, Guard, Owned};
 
 use super::Space;
 use super::reservation::Reservation;
+use crate::base::probe::broken;
 use crate::keyspace::index::IndexReader;
 
 /// Deletions are remembered by this many hash classes, see [`View::deleted`].
@@ -91,6 +92,9 @@ impl View {
 
     /// Notes a deletion, before the entry is removed: a reader that no longer finds it sees this.
     pub(crate) fn note_deletion(&self, hash: u32, lsn: u64) {
+        if broken!("reads do not wait for deletions") {
+            return;
+        }
         self.deleted[hash as usize % DELETION_CLASSES].fetch_max(lsn, Ordering::AcqRel);
     }
 }

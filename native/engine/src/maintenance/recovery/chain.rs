@@ -2,6 +2,7 @@
 //! distinguishes a torn tail from corruption.
 
 use super::inventory::SegmentFile;
+use crate::base::probe::broken;
 use crate::format::error::OpenError;
 use crate::format::record::View;
 use crate::format::record::frame::{self, BLOCK, Frame, HEADER, Term};
@@ -81,6 +82,7 @@ impl Chain {
         let adjacent = previous.filter(|previous| previous.limit == segment.start);
         if let Some(adjacent) = adjacent
             && self.end != segment.header.previous_end
+            && !broken!("previous_end is ignored")
         {
             return Err(adjacent.corrupt(self.end, "a frame is missing or corrupt"));
         }
@@ -151,7 +153,8 @@ impl Chain {
     }
 
     fn follows(&self, frame: &Frame) -> bool {
-        self.number.is_none_or(|number| frame.number == number + 1) && frame.may_follow(self.term)
+        let is_next = self.number.is_none_or(|number| frame.number == number + 1);
+        (is_next || broken!("frame numbers are ignored")) && frame.may_follow(self.term)
     }
 
     /// Skips a segment's frames by relying on its hint; false if they do not continue the log.
@@ -185,6 +188,7 @@ impl Chain {
             if let Some(frame) = Frame::decode(block, self.log_id, address)
                 && frame.number > self.number.unwrap_or(0)
                 && frame.durable_before > self.end
+                && !broken!("frames after a gap are ignored")
             {
                 return Err(last.corrupt(self.end, "a frame is corrupt in the middle of the log"));
             }
@@ -218,6 +222,7 @@ impl Chain {
         let from = self.last_frame.filter(|at| *at >= last.start);
         // A segment is created only once the previous one's frames are durable.
         let from = from.map(|at| at.min(self.committed).max(last.start + BLOCK));
+        let from = from.filter(|_| !broken!("the last frame is not rewritten"));
         let from = from.map_or(to, |at| (at - last.start) as usize);
         let mut copy = Vec::new();
         let frames = bytes.get(from..bytes.len().min(to)).unwrap_or_default();
@@ -228,7 +233,9 @@ impl Chain {
             last.file.write_all_at(&copy, (from + number * REWRITE_CHUNK_BYTES) as u64)?;
         }
         let torn = bytes.get(to..).unwrap_or_default();
-        if torn.iter().take(BLOCK as usize).any(|&byte| byte != 0) {
+        if torn.iter().take(BLOCK as usize).any(|&byte| byte != 0)
+            && !broken!("a torn header is not wiped")
+        {
             let available = last.limit - self.end;
             last.file.write_all_at(&vec![0; available.min(BLOCK) as usize], to as u64)?;
         }

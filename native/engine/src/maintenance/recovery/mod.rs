@@ -177,6 +177,9 @@ fn repair(source: Source<'_>, found: &Found, upgrade: Option<Format>) -> Result<
         let synced = found.index.chain.make_durable(last, memory.mapped().unwrap_or_default());
         synced.map_err(OpenError::io("recover the end of", &last.path))?;
     }
+    if broken!("a start does not sync the directory") {
+        return Ok(());
+    }
     // After a process was killed, a segment's name may be visible but not durable.
     files.sync_dir(&files.dir).map_err(OpenError::io("sync directory", &files.dir))
 }

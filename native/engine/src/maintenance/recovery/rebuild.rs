@@ -13,6 +13,7 @@ use super::prehashed::Prehashed;
 use super::state::{Parts, State};
 use crate::base::deferred_free::DeferredFree;
 use crate::base::io::Mapping;
+use crate::base::probe::broken;
 use crate::format::address::{Region, disk_record};
 use crate::format::error::OpenError;
 use crate::format::record::hint::{Hint, each_record};
@@ -90,7 +91,7 @@ impl Rebuild<'_> {
                 chain.finish(segment, mapping.as_slice())?;
                 return Ok((chain, Some(mapping)));
             };
-            let adjacent = next.start == segment.limit;
+            let adjacent = next.start == segment.limit && !broken!("previous_end is ignored");
             let listed = segment.summary.map(|summary| summary.end);
             let expected = if adjacent { Some(next.header.previous_end) } else { listed };
             let hint = self.hint(segment, expected);

@@ -18,6 +18,7 @@ use super::resolve::{KeyCheck, check_keys, has_key};
 use super::state::{Parts, State, threads};
 use crate::base::deferred_free::DeferredFree;
 use crate::base::io::Mapping;
+use crate::base::probe::broken;
 use crate::format::address::{disk_record, is_in_log};
 use crate::format::error::OpenError;
 use crate::format::meta::End;
@@ -290,6 +291,9 @@ impl<'t> Worker<'_, 't> {
             }
             for (&KeyRecord { address, kind, len, end, key, .. }, hash) in group.iter().zip(hashes)
             {
+                if kind == Kind::Delete && broken!("deletions are not replayed") {
+                    continue;
+                }
                 let to = kind.entry_address(address);
                 let slot = Slot::new(index_hash(hash), to, len.into(), end, stamp);
                 let winner = Winner { shard, address, put: kind != Kind::Delete, slot };

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use super::Locked;
+use crate::base::probe::broken;
 use crate::format::spaces::{Flush, HIDDEN, SpaceTable, is_hidden};
 use crate::format::version::Format;
 use crate::keyspace::index::Slot;
@@ -178,7 +179,7 @@ impl Locked<'_, '_> {
                 let fresh =
                     Space::new(id, &core.log.deferred_free, &core.collections.objects().heap);
                 let old = std::mem::replace(space, fresh);
-                space.lsn = address + 1;
+                space.lsn = if broken!("reads do not wait for flushes") { 0 } else { address + 1 };
                 core.keyspace.spaces().uncounted.fetch_add(1, Ordering::Relaxed);
                 core.keyspace.spaces().emptied.lock().push((usize::from(*number), old));
             }
