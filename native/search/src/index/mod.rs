@@ -137,6 +137,17 @@ impl Index {
         self.table.memory_bytes() + self.fields.iter().map(field_bytes).sum::<usize>()
     }
 
+    /// [`Index::memory_bytes`], and what the vectors that are not in their graphs yet will add.
+    pub fn reserved_bytes(&self) -> usize {
+        let vectors = self.fields.iter().filter_map(FieldIndex::vectors);
+        self.memory_bytes() + vectors.map(|index| index.unlinked_bytes()).sum::<usize>()
+    }
+
+    /// Makes `FT.INFO` show why the index as a whole has failed.
+    pub fn set_failure(&mut self, cause: &str) {
+        self.failures = Failures { count: 1, last_cause: cause.into(), last_key: b"N/A".into() };
+    }
+
     /// Whether [`Index::maintain`] has work to do.
     pub fn needs_maintenance(&self) -> bool {
         self.fields.iter().filter_map(FieldIndex::vectors).any(|index| index.needs_maintenance())

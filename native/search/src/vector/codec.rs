@@ -29,7 +29,7 @@ pub(super) type Word = u32;
 #[derive(Clone, Copy)]
 pub(super) struct PointFormat {
     pub metric: Metric,
-    dimensions: usize,
+    pub dimensions: usize,
 }
 
 impl PointFormat {

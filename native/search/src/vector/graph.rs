@@ -17,7 +17,7 @@ use roaring::RoaringBitmap;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Vector;
-use super::codec::{Codec, Word};
+use super::codec::{Codec, PointFormat, Word};
 use super::layer::Layer;
 use super::storage::Node;
 use crate::blocks::{BlockReader, BlockWriter, corrupt, ensure};
@@ -88,6 +88,15 @@ impl Graph {
             + self.node_count() * (Column::<DocId>::SLOT_BYTES + Column::<Option<Node>>::SLOT_BYTES)
             + self.copies.len() * COPIES_BYTES
             + self.copy_count * (COPY_BYTES + Column::<Option<Node>>::SLOT_BYTES)
+    }
+
+    /// What a node adds to [`Graph::memory_bytes`] on average.
+    pub fn node_bytes(format: PointFormat, GraphOptions { degree, .. }: GraphOptions) -> usize {
+        let in_layer = |degree| (format.words() + 1 + Layer::max_links(degree)) * size_of::<Word>();
+        in_layer(2 * degree)
+            + in_layer(degree) / (degree - 1)
+            + Column::<DocId>::SLOT_BYTES
+            + Column::<Option<Node>>::SLOT_BYTES
     }
 
     pub fn remove(&mut self, id: DocId) {

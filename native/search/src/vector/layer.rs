@@ -34,7 +34,7 @@ impl Layer {
     /// An empty layer. A node may have a quarter more than `degree` links before they are pruned
     /// to that number, so that not every new link causes pruning.
     pub fn new(format: PointFormat, degree: usize, build_width: usize) -> ANNResult<Layer> {
-        let max_links = degree + degree / 4;
+        let max_links = Layer::max_links(degree);
         let pruning = match format.metric {
             Metric::InnerProduct => PruneKind::Occluding,
             Metric::Cosine | Metric::Euclidean => PruneKind::TriangleInequality,
@@ -51,6 +51,10 @@ impl Layer {
 
     pub fn storage_mut(&mut self) -> &mut Storage {
         &mut self.0.data_provider
+    }
+
+    pub fn max_links(degree: usize) -> usize {
+        degree + degree / 4
     }
 
     /// Links the last node with its neighbors, which are searched for from `start`.

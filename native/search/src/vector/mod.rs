@@ -21,7 +21,7 @@ use crate::blocks::{BlockReader, BlockWriter, ensure};
 use crate::layout::{Column, DocId, SHARED_BYTES};
 use crate::limits::MAX_FIELD_VALUES;
 use crate::schema::{GraphOptions, VectorOptions};
-use codec::Codec;
+use codec::{Codec, PointFormat};
 pub(crate) use element::{decode, prepare};
 use graph::Graph;
 pub(crate) use search::Candidates;
@@ -83,6 +83,17 @@ impl VectorIndex {
         slots * Column::<Vector>::SLOT_BYTES
             + self.vector_bytes
             + graphs.map(|graph| graph.memory_bytes()).sum::<usize>()
+    }
+
+    /// Estimated bytes of the nodes that the graph lacks, also while there are too few for one.
+    pub fn unlinked_bytes(&self) -> usize {
+        let Some(options) = self.options.graph.filter(|_| self.graph_error.is_none()) else {
+            return 0;
+        };
+        let format =
+            PointFormat { metric: self.options.metric, dimensions: self.options.dimensions };
+        let count = self.graph.as_ref().map_or(self.count, |graph| graph.unlinked.len() as usize);
+        count * Graph::node_bytes(format, options)
     }
 
     pub fn set(&mut self, id: DocId, vector: Vector) {

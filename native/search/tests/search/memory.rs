@@ -53,3 +53,15 @@ fn estimate_is_near_the_allocations_and_falls_to_zero() {
         assert_eq!(index.memory_bytes(), 0);
     }
 }
+
+#[test]
+fn memory_of_a_graph_is_reserved_before_it_is_linked() {
+    let schema = "SCHEMA v VECTOR HNSW 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
+    let documents: Vec<_> = (1..1200).map(|number| format!("{number} v V:{number}")).collect();
+    let documents: Vec<_> = documents.iter().map(String::as_str).collect();
+    let mut index = crate::support::Fixture::new(schema, &documents).index;
+    let reserved = index.reserved_bytes();
+    assert!(index.memory_bytes() < reserved * 3 / 4);
+    while index.maintain(100) {}
+    assert!(index.memory_bytes().abs_diff(reserved) < reserved / 50);
+}

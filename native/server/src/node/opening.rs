@@ -237,6 +237,7 @@ pub(crate) fn open_engine(
     run_indexer: RunIndexer,
 ) -> Result<(Arc<Engine>, Arc<Search>), OpenError> {
     let search = Arc::<Search>::default();
+    let search_config = Arc::clone(&observer.config);
     let observer = KeyspaceObserver { search: Arc::clone(&search), ..observer.clone() };
     let observer = &Arc::new(observer);
     let mut options = for_values(options, observer.config.options().databases);
@@ -268,7 +269,8 @@ pub(crate) fn open_engine(
         regular.search.tend();
     }));
     let path = settings.path().with_file_name("search");
-    search.open(&engine, Directory { io: Arc::clone(settings.io()), path }, run_indexer);
+    let directory = Directory { io: Arc::clone(settings.io()), path };
+    search.open(&engine, directory, search_config, run_indexer);
     Ok((engine, search))
 }
 

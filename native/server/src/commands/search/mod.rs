@@ -189,6 +189,9 @@ fn fault_of(
     let (has_time, name) = (time::now() < deadline, live.display_name());
     match stop {
         Stop::Building(Building::OutOfMemory(_)) => format!("OOM {}", live.lacks_memory()).into(),
+        Stop::Building(Building::Failed(shortage)) => {
+            format!("OOM {}", live.failure(shortage)).into()
+        }
         Stop::Building(_) if has_time => wait_for_build(ctx, live, deadline),
         Stop::Building(building) => {
             let percent = (building.fraction() * 100.0) as u32;

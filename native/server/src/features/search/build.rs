@@ -4,21 +4,34 @@
 //! the log, or without a saved copy, the database is scanned. A scan reads every document again
 //! and then removes those that it has not met, so it repairs any index. It spares only the work of
 //! linking unchanged vectors.
+//!
+//! A build that runs out of [room](super::room) frees its memory, counts its documents to tell how
+//! much it needs, and starts again when that is available.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
 
 use ferric_commands::Fault;
 use ferric_engine::feed::{Event, FeedError, Position};
 use ferric_engine::{Engine, Lsn};
 use ferric_runtime::random::random_u64;
+use ferric_runtime::time;
 
+use super::room::Room;
 use crate::state::search::documents::{self, kind_of};
 use crate::state::search::index::{BATCH_KEYS, Contents, LiveIndex};
+use crate::state::search::memory::Cause;
 use crate::state::search::saved::{self, Head, Written};
-use crate::state::search::{Building, Search};
+use crate::state::search::{Building, Search, Shortage};
 
 /// Keys of the database that one step of a scan visits.
 const SCAN_KEYS: usize = 1024;
 /// Bytes of the log that one step reads.
 const REPLAY_BYTES: u64 = 4 << 20;
+/// The pause before a failed index counts its documents again: at least this long, and
+/// `COUNT_PAUSE_FACTOR` times as long as the last count took.
+const MIN_COUNT_INTERVAL: Duration = Duration::from_secs(1);
+const COUNT_PAUSE_FACTOR: u32 = 50;
 
 /// The progress of a build.
 pub(super) struct Build {
@@ -51,7 +64,39 @@ enum Step {
     },
     /// Removes the documents that the scan has not met.
     EndScan,
+    /// Waits until this many keys have been taken from the backlog, which has the last documents.
+    Drain {
+        taken: u64,
+        /// That number at the last step.
+        seen: u64,
+    },
     Done,
+    Count(Census),
+    /// Waits for memory.
+    Failed {
+        census: Census,
+        next_count: Instant,
+    },
+}
+
+/// A count of the documents of an index that does not fit.
+#[derive(Clone, Copy)]
+struct Census {
+    document_bytes: u64,
+    documents: u64,
+    cursor: u64,
+    began: Instant,
+    /// The changes of the index's keys, and the keys of its database, when it began.
+    changes: u64,
+    keys: u64,
+}
+
+impl Census {
+    fn begin(engine: &Engine, live: &LiveIndex, document_bytes: u64) -> Result<Census, Fault> {
+        let keys = documents::wait_for_writers(engine, live.db)?;
+        let changes = live.backlog.lock().changes();
+        Ok(Census { document_bytes, documents: 0, cursor: 0, began: time::now(), changes, keys })
+    }
 }
 
 impl Build {
@@ -84,11 +129,17 @@ impl Build {
         }
         // The keys of earlier steps come first, which bounds the backlog. But writers that keep it
         // long must not stop the build.
-        if backlog.len() > BATCH_KEYS && backlog.taken() < self.due_at {
+        let is_due = backlog.len() <= BATCH_KEYS || backlog.taken() >= self.due_at;
+        if is_due {
+            self.due_at = backlog.taken() + 2 * SCAN_KEYS as u64;
+        }
+        drop(backlog);
+        if live.is_in_build() && live.bytes() > 0 && Room::is_exhausted(search, engine, live) {
+            return self.give_up(engine, live);
+        }
+        if !is_due {
             return Ok(false);
         }
-        self.due_at = backlog.taken() + 2 * SCAN_KEYS as u64;
-        drop(backlog);
         let report = |building| live.backlog.lock().report(scan_requests, building);
         self.step = match &mut self.step {
             Step::Done => return Ok(false),
@@ -105,12 +156,18 @@ impl Build {
             Step::BeginScan => {
                 let Some(mut contents) = live.try_write() else { return Ok(false) };
                 (contents.scan_version, contents.consistent_at) = (random_u64(), None);
+                // Only what clients have written to a cache is worth an eviction.
+                let evicts = std::mem::take(&mut contents.was_overrun)
+                    && !live.is_in_build()
+                    && search.evicts(engine)
+                    && !search.memory().is_importing();
+                live.set_in_build(&mut contents, engine, !evicts);
                 search.count_scan();
                 report(Some(Building::Scanning(0.0)));
                 Step::Scan { cursor: 0, visited: 0 }
             }
             Step::Replay { position, end } => match replay(engine, live, position) {
-                Ok(Replayed::UpTo(reached)) if reached >= *end => Step::Done,
+                Ok(Replayed::UpTo(reached)) if reached >= *end => drain(live),
                 // The rest is not committed yet.
                 Ok(Replayed::UpTo(_)) => return Ok(false),
                 Ok(Replayed::Part) => return Ok(true),
@@ -123,7 +180,8 @@ impl Build {
             Step::Scan { cursor, visited } => {
                 let keys = documents::wait_for_writers(engine, live.db)?.max(1);
                 let fraction = (*visited as f64 / keys as f64).min(0.99);
-                if search.memory().headroom(engine) == 0 {
+                if !live.is_in_build() && search.memory().headroom(engine, Cause::Writes) == 0 {
+                    search.memory().note_overrun(engine);
                     let documents = live.contents.try_read().map(|it| it.index.document_count());
                     let indexed = (documents.unwrap_or(0) as f64 / keys as f64).min(0.99);
                     report(Some(Building::OutOfMemory(fraction.max(indexed))));
@@ -133,14 +191,7 @@ impl Build {
                     return Ok(false);
                 }
                 report(Some(Building::Scanning(fraction)));
-                let (kind, mut found) = (kind_of(live.definition.key_type()), Vec::new());
-                let mut access = documents::enter(engine, 0);
-                *cursor = access.scan_names(live.db, *cursor, SCAN_KEYS, &mut |key, meta| {
-                    *visited += 1;
-                    if meta.kind == kind && live.definition.covers(key) {
-                        found.push(key.to_vec());
-                    }
-                })?;
+                let found = scan(engine, live, cursor, visited)?;
                 let mut backlog = live.backlog.lock();
                 found.iter().for_each(|key| backlog.add(key));
                 if *cursor != 0 {
@@ -151,7 +202,39 @@ impl Build {
             Step::EndScan => {
                 let Some(mut contents) = live.try_write() else { return Ok(false) };
                 end_scan(engine, live, &mut contents);
+                drain(live)
+            }
+            Step::Drain { taken, seen } => {
+                let Some(mut contents) = live.try_write() else { return Ok(false) };
+                let backlog = live.backlog.lock();
+                if backlog.len() > 0 && backlog.taken() < *taken || contents.needs_scan(engine) {
+                    // The round that empties the backlog must not be followed by a pause.
+                    return Ok(std::mem::replace(seen, backlog.taken()) != backlog.taken());
+                }
+                drop(backlog);
+                live.was_built.store(true, Relaxed);
+                live.set_in_build(&mut contents, engine, false);
                 Step::Done
+            }
+            Step::Count(census) => {
+                let found = scan(engine, live, &mut census.cursor, &mut 0)?;
+                census.documents += found.len() as u64;
+                if census.cursor != 0 {
+                    return Ok(true);
+                }
+                let pause = MIN_COUNT_INTERVAL.max(time::since(census.began) * COUNT_PAUSE_FACTOR);
+                Step::Failed { census: *census, next_count: time::now() + pause }
+            }
+            &mut Step::Failed { census, next_count } => {
+                let needed_bytes = census.documents.saturating_mul(census.document_bytes);
+                if self.retry(search, engine, live, needed_bytes) || time::now() < next_count {
+                    return Ok(false);
+                }
+                let next = Census::begin(engine, live, census.document_bytes)?;
+                if next.changes == census.changes && next.keys >= census.keys {
+                    return Ok(false);
+                }
+                Step::Count(next)
             }
         };
         if matches!(self.step, Step::Done) {
@@ -160,6 +243,71 @@ impl Build {
         }
         Ok(true)
     }
+
+    /// Frees the memory of a build that has run out of room. Returns whether it could.
+    fn give_up(&mut self, engine: &Engine, live: &LiveIndex) -> Result<bool, Fault> {
+        let census = Census::begin(engine, live, 0)?;
+        let Some(mut contents) = live.try_write() else { return Ok(false) };
+        let document_bytes = live.bytes().div_ceil(contents.index.key_count().max(1) as u64);
+        live.backlog.lock().suspend(self.scan_requests);
+        live.clear(&mut contents, engine);
+        self.step = Step::Count(Census { document_bytes, ..census });
+        Ok(true)
+    }
+
+    /// Starts again if there is room now, and otherwise reports the failure.
+    fn retry(
+        &mut self,
+        search: &Search,
+        engine: &Engine,
+        live: &LiveIndex,
+        needed_bytes: u64,
+    ) -> bool {
+        let room = Room::of(search, engine, live);
+        let Some(mut contents) = live.try_write() else { return false };
+        if needed_bytes < room.final_bytes.max(1) {
+            live.displaces_predecessor.store(needed_bytes >= room.current_bytes, Relaxed);
+            live.clear(&mut contents, engine);
+            live.backlog.lock().request_scan();
+            return true;
+        }
+        // Another build may yet fail and free its memory.
+        if search.registry.load().live().any(|other| other.is_in_build() && other.bytes() > 0) {
+            return false;
+        }
+        let shortage = Shortage { needed_bytes, other_bytes: room.other_bytes };
+        let message = live.failure(shortage);
+        if !std::mem::replace(&mut self.has_lacked_memory, true) {
+            log::error!("{message}");
+        }
+        contents.index.set_failure(&message);
+        live.backlog.lock().report(self.scan_requests, Some(Building::Failed(shortage)));
+        false
+    }
+}
+
+fn drain(live: &LiveIndex) -> Step {
+    let backlog = live.backlog.lock();
+    Step::Drain { taken: backlog.taken() + backlog.len() as u64, seen: u64::MAX }
+}
+
+/// Visits the next keys of the database, and returns those of the index.
+fn scan(
+    engine: &Engine,
+    live: &LiveIndex,
+    cursor: &mut u64,
+    visited: &mut u64,
+) -> Result<Vec<Vec<u8>>, Fault> {
+    let kind = kind_of(live.definition.key_type());
+    let mut found = Vec::new();
+    let mut access = documents::enter(engine, 0);
+    *cursor = access.scan_names(live.db, *cursor, SCAN_KEYS, &mut |key, meta| {
+        *visited += 1;
+        if meta.kind == kind && live.definition.covers(key) {
+            found.push(key.to_vec());
+        }
+    })?;
+    Ok(found)
 }
 
 /// Installs the saved copy, if there is a usable one.
@@ -172,7 +320,10 @@ fn load(
     // A writer that began before the index existed does not add to its backlog.
     documents::wait_for_writers(engine, live.db)?;
     let end = engine.written();
-    let copy = match saved::load(search.directory(), engine, live) {
+    let copy = saved::load(search.directory(), engine, live);
+    // Also if the file is of another release.
+    live.was_built.store(!matches!(copy, Ok(None)), Relaxed);
+    let copy = match copy {
         Ok(Some(copy)) => copy,
         Ok(None) => return Ok(Step::BeginScan),
         Err(error) => {
@@ -185,7 +336,7 @@ fn load(
     (contents.index, contents.judged_ms) = (copy.index, copy.head.judged_ms);
     (contents.consistent_at, contents.depends_on) = (None, end);
     *loaded = Some(Written { head: copy.head.clone(), revision: contents.revision });
-    live.note_memory(&contents, engine);
+    live.note_memory(&contents, engine, Cause::Upkeep);
     let mut backlog = live.backlog.lock();
     copy.backlog.iter().for_each(|key| backlog.add(key));
     backlog.report(0, Some(Building::Scanning(0.0)));
@@ -240,5 +391,5 @@ fn end_scan(engine: &Engine, live: &LiveIndex, contents: &mut Contents) {
     // A key may have been missed because of a deletion that is not committed yet.
     (contents.consistent_at, contents.depends_on) = (None, engine.written());
     contents.judged_ms = contents.judged_ms.max(engine.clock_ms());
-    live.note_memory(contents, engine);
+    live.note_memory(contents, engine, Cause::Upkeep);
 }

@@ -10,6 +10,7 @@ use ferric_runtime::time;
 
 use super::build::Build;
 use crate::state::search::index::LiveIndex;
+use crate::state::search::memory::Cause;
 use crate::state::search::saved::{self, Written};
 use crate::state::search::{SaveIndexes, Search, WAKE_KEYS, documents};
 
@@ -140,7 +141,7 @@ impl Task {
         drop(access);
         if live.backlog.lock().len() < WAKE_KEYS && contents.index.needs_maintenance() {
             is_busy = contents.modify(|index| index.maintain(LINK_STEPS));
-            live.note_memory(&contents, engine);
+            live.note_memory(&contents, engine, Cause::Upkeep);
         } else if live.backlog.lock().len() == 0 {
             // Waiting for more keys costs less than following each write.
             is_busy &= contents.has_due(engine.clock_ms());

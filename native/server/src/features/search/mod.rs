@@ -6,4 +6,5 @@ mod build;
 pub(crate) mod indexer;
 pub(crate) mod merge;
 pub(crate) mod relay;
+mod room;
 pub(crate) mod writes;

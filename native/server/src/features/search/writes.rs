@@ -25,6 +25,9 @@ use crate::state::search::waiters::Awaited;
 /// How long a write waits for the indexer, which may be unable to read its keys.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
+const IMPORT_REFUSED: &str = "OOM search indexes have reached half of the memory budget, and an \
+     import evicts no documents: drop an index without DD, or raise FERRICSTORE_MAX_MEMORY";
+
 /// See [`Seams::admit_write`](crate::node::seams::Seams::admit_write).
 pub(crate) fn admit(
     server: &Server,
@@ -37,6 +40,10 @@ pub(crate) fn admit(
         return Admission::Admit;
     };
     let command = (entry, args);
+    let may_run = session.is_authenticated() || !server.acl().is_closed();
+    if may_run && search.evicts(server.engine()) && !note_writer(server, session, access, command) {
+        return Admission::Refuse(IMPORT_REFUSED);
+    }
     if let Some(events) = events.filter(|_| session.is_authenticated()) {
         if search.needs_eviction(eviction)
             && find_write(session, command, true, &mut |it| it.grown(server, access)).is_some()
@@ -55,9 +62,37 @@ pub(crate) fn admit(
     }
     // A script is not refused: the commands that it calls are.
     let is_refused = search.refuses_growth(eviction)
-        && (session.is_authenticated() || !server.acl().is_closed())
+        && may_run
         && find_write(session, command, false, &mut |it| it.grown(server, access)).is_some();
     if is_refused { Admission::Refuse(OUT_OF_MEMORY) } else { Admission::Admit }
+}
+
+/// Notes whether documents may be evicted for a command. Returns `false` for the write of an import
+/// that would need that.
+fn note_writer(
+    server: &Server,
+    session: &Session,
+    access: &mut Access<'_>,
+    command: (&CommandEntry, Args<'_>),
+) -> bool {
+    let memory = server.search().memory();
+    let import = find_write(session, command, false, &mut |write| {
+        let is_import = session.is_replaying() || write.entry.full_name.starts_with("restore");
+        is_import.then(|| write.grown(server, access))?
+    });
+    if memory.is_cache() {
+        return import.is_none();
+    }
+    if import.is_some() {
+        memory.note_import(server.engine());
+        return !memory.is_full();
+    }
+    if memory.is_full()
+        && find_write(session, command, false, &mut |it| it.grown(server, access)).is_some()
+    {
+        memory.note_cache_write(server.engine());
+    }
+    true
 }
 
 /// Whether a command has to wait for the indexer. If so, the session has been suspended.

@@ -25,15 +25,26 @@ pub(crate) enum Building {
     Loading,
     /// This fraction of the database has been scanned.
     Scanning(f64),
-    /// Like `Scanning`, but the scan waits for memory.
+    /// Like `Scanning`, but the scan waits for an eviction.
     OutOfMemory(f64),
+    /// It does not fit, and is empty.
+    Failed(Shortage),
+}
+
+/// The memory that an index lacks.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Shortage {
+    /// Estimated from the documents that did fit.
+    pub(crate) needed_bytes: u64,
+    /// What the other indexes take.
+    pub(crate) other_bytes: u64,
 }
 
 impl Building {
     /// From 0 to 1.
     pub(crate) fn fraction(self) -> f64 {
         match self {
-            Building::Loading => 0.0,
+            Building::Loading | Building::Failed(_) => 0.0,
             Building::Scanning(fraction) | Building::OutOfMemory(fraction) => fraction,
         }
     }
@@ -51,6 +62,8 @@ pub(crate) struct Backlog {
     is_held: bool,
     /// Keys are added faster than a query can read them.
     is_outpacing: bool,
+    /// Keys are not kept, because the index is empty until its next scan.
+    is_suspended: bool,
     /// The number of changes so far.
     changes: u64,
     /// The number of the last change by the hash of the key, also if that has been taken.
@@ -71,6 +84,7 @@ impl Backlog {
             fitting_keys: 0,
             is_held: false,
             is_outpacing: false,
+            is_suspended: false,
             changes: 0,
             last_changes: vec![0; CHANGE_BUCKETS].into(),
             taken: 0,
@@ -82,6 +96,9 @@ impl Backlog {
     pub(crate) fn add(&mut self, key: &[u8]) {
         self.changes += 1;
         self.last_changes[bucket_of(key)] = self.changes;
+        if self.is_suspended {
+            return;
+        }
         let known = self.numbers.get(key).and_then(|number| self.order.remove(number));
         let key = known.unwrap_or_else(|| {
             self.bytes += key.len() + KEY_OVERHEAD_BYTES;
@@ -148,7 +165,7 @@ impl Backlog {
         self.is_outpacing = is_outpacing;
     }
 
-    pub(super) fn changes(&self) -> u64 {
+    pub(crate) fn changes(&self) -> u64 {
         self.changes
     }
 
@@ -156,8 +173,22 @@ impl Backlog {
         self.taken
     }
 
+    /// Notes that keys have been taken in vain.
+    pub(super) fn uncount_taken(&mut self, count: usize) {
+        self.taken = self.taken.saturating_sub(count as u64);
+    }
+
+    /// Forgets all keys until the next request for a scan, unless there has been one after
+    /// `scan_requests`.
+    pub(crate) fn suspend(&mut self, scan_requests: u64) {
+        if scan_requests == self.scan_requests {
+            self.take(usize::MAX);
+            self.is_suspended = true;
+        }
+    }
+
     /// Notes that any key may have changed.
-    pub(super) fn request_scan(&mut self) {
+    pub(crate) fn request_scan(&mut self) {
         *self = Backlog {
             changes: self.changes + 1,
             last_changes: vec![self.changes + 1; CHANGE_BUCKETS].into(),

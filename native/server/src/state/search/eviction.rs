@@ -11,7 +11,6 @@ use ferric_engine::{Access, Engine};
 use ferric_runtime::time;
 
 use super::Search;
-use super::backlog::Building;
 use super::index::BATCH_KEYS;
 
 /// Documents that are evicted between two measurements of the indexes.
@@ -26,12 +25,27 @@ const INDEX_TIMEOUT: Duration = Duration::from_millis(20);
 impl Search {
     /// Whether a write that could grow an index needs [`Search::evict`].
     pub(crate) fn needs_eviction(&self, eviction: &Eviction) -> bool {
-        self.memory.is_full() && eviction.has_policy()
+        self.memory.is_eviction_due() && eviction.has_policy()
     }
 
     /// Whether writes that could grow an index are refused.
     pub(crate) fn refuses_growth(&self, eviction: &Eviction) -> bool {
-        self.memory.is_full() && (!eviction.has_policy() || self.lacks_victims.load(Relaxed))
+        match eviction.has_policy() {
+            true => self.memory.is_eviction_due() && self.lacks_victims.load(Relaxed),
+            false => self.memory.is_full(),
+        }
+    }
+
+    /// Whether clients' writes to full indexes evict documents.
+    pub(crate) fn evicts(&self, engine: &Engine) -> bool {
+        self.store.get().is_some_and(|it| it.config.eviction().has_policy()) && !engine.has_source()
+    }
+
+    /// Notes that a key arrives from another group, which must not evict others.
+    pub(crate) fn note_moved_key(&self, engine: &Engine, db: u16, key: &[u8]) {
+        if self.is_active() && self.covering(db, key, |_| true).is_some() {
+            self.memory.note_import(engine);
+        }
     }
 
     /// Evicts a bounded number of documents, unless another thread does so. The thread must be
@@ -57,7 +71,7 @@ impl Search {
         events: &Events<'_>,
     ) -> Result<bool, Fault> {
         let registry = self.registry.load_full();
-        let indexes = || registry.live().filter(|live| live.building() != Some(Building::Loading));
+        let indexes = || registry.live().filter(|live| !live.is_in_build());
         let (mut documents, busy) = (0, || Fault::Rerun(Rerun::Contended));
         let deadline = || time::now() + INDEX_TIMEOUT;
         // Earlier deletions count only once the indexes have read them.
@@ -75,7 +89,7 @@ impl Search {
         }
         self.memory.publish(engine);
         let document_bytes = (self.memory.bytes() / documents.max(1) as u64).max(1);
-        let count = self.memory.excess(engine).div_ceil(document_bytes).min(MAX_ROUND_VICTIMS);
+        let count = self.memory.owed_bytes().div_ceil(document_bytes).min(MAX_ROUND_VICTIMS);
         if count == 0 {
             return Ok(false);
         }

@@ -4,8 +4,8 @@
 //! backlog only under the write lock of the contents.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::{Duration, Instant};
 
 use ferric_commands::{Fault, Outcome};
@@ -13,10 +13,10 @@ use ferric_engine::{Access, Engine, Lsn};
 use ferric_runtime::sync::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use ferric_search::{Definition, Index, Stamp};
 
-use super::backlog::{Backlog, Building};
+use super::backlog::{Backlog, Building, Shortage};
 use super::definitions::StoredIndex;
 use super::documents::{Fields, Reader, Value};
-use super::memory::Memory;
+use super::memory::{Cause, Memory};
 
 /// Keys that are read between two checks of the time, and fetched from disk together.
 pub(crate) const BATCH_KEYS: usize = 256;
@@ -42,6 +42,12 @@ pub(crate) struct LiveIndex {
     pub(crate) memory: Arc<Memory>,
     /// This index's part of `memory`.
     bytes: AtomicUsize,
+    /// Its memory counts as that of a build. Like `bytes`, it changes under the contents' lock.
+    is_in_build: AtomicBool,
+    /// It has been complete on this node, perhaps before a restart.
+    pub(crate) was_built: AtomicBool,
+    /// It fits only without the index that it replaces.
+    pub(crate) displaces_predecessor: AtomicBool,
 }
 
 pub(crate) struct Contents {
@@ -60,6 +66,8 @@ pub(crate) struct Contents {
     is_torn: bool,
     /// Documents have been left out for lack of memory.
     is_incomplete: bool,
+    /// That is why the next scan has been requested.
+    pub(crate) was_overrun: bool,
 }
 
 impl Contents {
@@ -105,6 +113,7 @@ impl LiveIndex {
             revision: 0,
             is_torn: false,
             is_incomplete: false,
+            was_overrun: false,
         };
         LiveIndex {
             id: stored.id,
@@ -116,6 +125,9 @@ impl LiveIndex {
             transactions: AtomicUsize::new(0),
             memory: Arc::clone(memory),
             bytes: AtomicUsize::new(0),
+            is_in_build: AtomicBool::new(true),
+            was_built: AtomicBool::new(false),
+            displaces_predecessor: AtomicBool::new(false),
         }
     }
 
@@ -184,6 +196,49 @@ impl LiveIndex {
         )
     }
 
+    /// The message for [`Building::Failed`].
+    pub(crate) fn failure(&self, Shortage { needed_bytes, other_bytes }: Shortage) -> String {
+        let mebibytes = |bytes: u64| bytes.div_ceil(1 << 20);
+        format!(
+            "index {} is incomplete, because it does not fit in the memory budget: it needs about \
+             {} MiB, and other indexes take {} MiB; raise FERRICSTORE_MAX_MEMORY to at least {}mb, \
+             drop an index without DD, or delete keys with DEL",
+            self.display_name(),
+            mebibytes(needed_bytes),
+            mebibytes(other_bytes),
+            2 * mebibytes(needed_bytes + other_bytes),
+        )
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes.load(Relaxed) as u64
+    }
+
+    pub(crate) fn is_in_build(&self) -> bool {
+        self.is_in_build.load(Relaxed)
+    }
+
+    /// Moves its memory to that of the builds, or back.
+    pub(crate) fn set_in_build(&self, contents: &mut Contents, engine: &Engine, is_in_build: bool) {
+        if self.is_in_build() != is_in_build {
+            self.memory.replace(self.bytes.swap(0, Relaxed), 0, self.build_or(Cause::Upkeep));
+            self.is_in_build.store(is_in_build, Relaxed);
+            self.note_memory(contents, engine, Cause::Upkeep);
+        }
+    }
+
+    fn build_or(&self, cause: Cause) -> Cause {
+        if self.is_in_build() { Cause::Build } else { cause }
+    }
+
+    /// Removes all documents. The index must not count as built before a scan.
+    pub(crate) fn clear(&self, contents: &mut Contents, engine: &Engine) {
+        contents.modify(|index| *index = Index::new(Arc::clone(&self.definition)));
+        contents.is_incomplete = false;
+        contents.consistent_at = None;
+        self.note_memory(contents, engine, Cause::Upkeep);
+    }
+
     /// Requests a scan if [`Contents::needs_scan`].
     pub(crate) fn scan_if_needed(&self, contents: &mut Contents, engine: &Engine) {
         // A paused scan starts again once it has memory.
@@ -194,20 +249,23 @@ impl LiveIndex {
         if contents.is_torn {
             contents.index = Index::new(Arc::clone(&self.definition));
         }
+        contents.was_overrun = contents.is_incomplete && !contents.is_torn;
         (contents.is_torn, contents.is_incomplete) = (false, false);
         (contents.judged_ms, contents.consistent_at) = (0, None);
         self.backlog.lock().request_scan();
     }
 
-    pub(crate) fn note_memory(&self, contents: &Contents, engine: &Engine) {
-        let bytes = contents.index.memory_bytes();
-        self.memory.replace(self.bytes.swap(bytes, Relaxed), bytes);
+    pub(crate) fn note_memory(&self, contents: &Contents, engine: &Engine, cause: Cause) {
+        let bytes = contents.index.reserved_bytes();
+        let cause = self.build_or(cause);
+        self.memory.replace(self.bytes.swap(bytes, Relaxed), bytes, cause);
         self.memory.publish(engine);
         // Acknowledged writes must fit when they are indexed. Until many documents have shown how
         // large they are, only few more are accepted.
         let documents = contents.index.document_count();
-        let fitting =
-            self.memory.headroom(engine) / HEADROOM_DIVISOR / (bytes / documents.max(1)).max(1);
+        let fitting = self.memory.headroom(engine, cause)
+            / HEADROOM_DIVISOR
+            / (bytes / documents.max(1)).max(1);
         self.backlog.lock().set_throttle(fitting.min(documents));
     }
 
@@ -257,6 +315,7 @@ impl LiveIndex {
                     Err(fault) => {
                         // The failed key goes last, so that it does not hold up the others.
                         unread.extend(keys[number + 1..].iter().chain([key]));
+                        self.backlog.lock().uncount_taken(keys.len() - number - 1);
                         outcome = Err(fault);
                         break;
                     }
@@ -280,12 +339,15 @@ impl LiveIndex {
         contents.consistent_at = None;
         contents.judged_ms = contents.judged_ms.max(engine.clock_ms());
         // Replicated writes, and those of a migration, are never refused.
-        let max_bytes = contents.index.memory_bytes().saturating_add(self.memory.headroom(engine));
+        let headroom = self.memory.headroom(engine, self.build_or(Cause::Writes));
+        let max_bytes = contents.index.reserved_bytes().saturating_add(headroom);
+        // The first document shows how much memory the index needs.
+        let is_full = |index: &Index| index.key_count() > 0 && index.reserved_bytes() >= max_bytes;
         let (version, mut is_incomplete) = (contents.scan_version, false);
         contents.modify(|index| {
             supply(&mut |key, value| match value {
                 None => _ = index.remove(key),
-                Some(_) if index.memory_bytes() >= max_bytes && index.stamp(key).is_none() => {
+                Some(_) if is_full(index) && index.stamp(key).is_none() => {
                     is_incomplete = true;
                 }
                 Some(value) => {
@@ -301,7 +363,7 @@ impl LiveIndex {
             });
         });
         contents.is_incomplete |= is_incomplete;
-        self.note_memory(contents, engine);
+        self.note_memory(contents, engine, Cause::Writes);
     }
 
     fn unreadable(&self, key: &[u8], cause: &str) -> Fault {
@@ -313,6 +375,6 @@ impl LiveIndex {
 
 impl Drop for LiveIndex {
     fn drop(&mut self) {
-        self.memory.replace(*self.bytes.get_mut(), 0);
+        self.memory.replace(self.bytes.load(Relaxed), 0, self.build_or(Cause::Upkeep));
     }
 }

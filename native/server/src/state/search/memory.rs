@@ -1,4 +1,7 @@
 //! The share of the memory budget that search indexes, queries and cursors take.
+//!
+//! Eviction frees only what clients' writes have added. A build or an import can therefore leave the
+//! indexes above their limit, but never costs a document.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -6,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::time::Duration;
 
 use ferric_engine::Engine;
+use ferric_runtime::sync::Mutex;
 use ferric_runtime::time;
 use ferric_search::{Context, Error};
 
@@ -13,14 +17,54 @@ use ferric_search::{Context, Error};
 const MIN_QUERY_BYTES: usize = 4 << 20;
 /// Eviction frees the memory at which writes are limited divided by this.
 const EVICTED_DIVISOR: u64 = 64;
+/// A write evicts its size divided by this in addition, so that a cache returns to its limit.
+const SURCHARGE_DIVISOR: u64 = 8;
+/// Indexes are no longer a full cache when they are below their limit by that divided by this.
+const RELIEF_DIVISOR: u64 = 16;
+/// Writes that have overrun the hard limit evict the budget divided by this at a time.
+const OVERRUN_DIVISOR: u64 = 8;
+
+/// Why an index has changed its size.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cause {
+    Build,
+    Writes,
+    /// Work on a graph, or the end of the index.
+    Upkeep,
+}
+
+/// Whose writes fill the indexes.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Writer {
+    #[default]
+    Unknown,
+    /// The indexes are a full cache.
+    Clients,
+    /// Also a migration, or a move of slots.
+    Import,
+}
+
+#[derive(Default)]
+struct Ledger {
+    /// Of the indexes whose builds have ended, and of the others.
+    built_bytes: u64,
+    building_bytes: u64,
+    /// What eviction may free.
+    owed_bytes: u64,
+    writer: Writer,
+}
 
 /// The memory of all indexes, queries and cursors of a node.
 #[derive(Default)]
 pub(crate) struct Memory {
+    /// Nothing is locked under it. The atomics repeat its state for the path of a request.
+    ledger: Mutex<Ledger>,
     index_bytes: AtomicU64,
     /// Of queries and cursors. It makes caches shrink, but never limits writes.
     query_bytes: AtomicU64,
     is_full: AtomicBool,
+    is_cache: AtomicBool,
+    is_eviction_due: AtomicBool,
 }
 
 impl Memory {
@@ -34,27 +78,89 @@ impl Memory {
         self.is_full.load(Relaxed)
     }
 
+    /// Whether clients keep the indexes at their limit, also just after an eviction.
+    #[inline]
+    pub(crate) fn is_cache(&self) -> bool {
+        self.is_cache.load(Relaxed)
+    }
+
+    pub(super) fn is_eviction_due(&self) -> bool {
+        self.is_eviction_due.load(Relaxed)
+    }
+
     /// Notes that an index has changed its size.
-    pub(crate) fn replace(&self, old_bytes: usize, new_bytes: usize) {
-        self.index_bytes.fetch_add(difference(old_bytes, new_bytes), Relaxed);
+    pub(super) fn replace(&self, old_bytes: usize, new_bytes: usize, cause: Cause) {
+        let ledger = &mut *self.ledger.lock();
+        let change = difference(old_bytes, new_bytes);
+        self.index_bytes.fetch_add(change, Relaxed);
+        let sum = match cause {
+            Cause::Build => &mut ledger.building_bytes,
+            Cause::Writes | Cause::Upkeep => &mut ledger.built_bytes,
+        };
+        *sum = sum.wrapping_add(change);
+        if cause == Cause::Writes && ledger.writer == Writer::Clients {
+            let surcharge = new_bytes.saturating_sub(old_bytes) as u64 / SURCHARGE_DIVISOR;
+            ledger.owed_bytes = ledger.owed_bytes.saturating_add_signed(change as i64) + surcharge;
+        }
     }
 
     /// Makes the current size count for the store's caches and for writes.
     pub(crate) fn publish(&self, engine: &Engine) {
         engine.set_external_memory(self.bytes());
-        self.is_full.store(self.index_bytes.load(Relaxed) >= write_limit(engine), Relaxed);
+        self.update(engine, |_| ());
     }
 
-    /// The bytes for which documents may still be added.
-    pub(crate) fn headroom(&self, engine: &Engine) -> usize {
-        let left = hard_limit(engine).saturating_sub(self.index_bytes.load(Relaxed));
+    /// Notes a client's write to full indexes, for which documents may be evicted.
+    pub(crate) fn note_cache_write(&self, engine: &Engine) {
+        self.update(engine, |ledger| ledger.writer = Writer::Clients);
+    }
+
+    /// Notes a write for which nothing may be evicted.
+    pub(crate) fn note_import(&self, engine: &Engine) {
+        self.update(engine, |ledger| ledger.writer = Writer::Import);
+    }
+
+    pub(crate) fn is_importing(&self) -> bool {
+        self.ledger.lock().writer == Writer::Import
+    }
+
+    /// Asks for an eviction, because clients have written documents that an index has no room for.
+    pub(crate) fn note_overrun(&self, engine: &Engine) {
+        self.update(engine, |ledger| {
+            ledger.writer = Writer::Clients;
+            ledger.owed_bytes = ledger.owed_bytes.max(engine.max_memory() / OVERRUN_DIVISOR);
+        });
+    }
+
+    fn update(&self, engine: &Engine, change: impl FnOnce(&mut Ledger)) {
+        let limit = write_limit(engine);
+        let step = limit / EVICTED_DIVISOR;
+        let mut ledger = self.ledger.lock();
+        change(&mut ledger);
+        let has_room = ledger.built_bytes < limit - limit / RELIEF_DIVISOR;
+        if engine.has_source() {
+            ledger.writer = Writer::Import;
+        } else if ledger.writer == Writer::Clients && has_room {
+            ledger.writer = Writer::Unknown;
+        }
+        ledger.owed_bytes = ledger.owed_bytes.min(ledger.built_bytes.saturating_sub(limit - step));
+        // Not their sum: a build that may yet fail must not stop the writes to other indexes.
+        self.is_full.store(ledger.built_bytes.max(ledger.building_bytes) >= limit, Relaxed);
+        self.is_cache.store(ledger.writer == Writer::Clients, Relaxed);
+        self.is_eviction_due.store(ledger.owed_bytes >= step.max(1), Relaxed);
+    }
+
+    /// The bytes for which documents may still be added. Builds give way to writes.
+    pub(crate) fn headroom(&self, engine: &Engine, cause: Cause) -> usize {
+        let ledger = self.ledger.lock();
+        let building_bytes = if cause == Cause::Build { ledger.building_bytes } else { 0 };
+        let left = hard_limit(engine).saturating_sub(ledger.built_bytes + building_bytes);
         usize::try_from(left).unwrap_or(usize::MAX)
     }
 
     /// The bytes that an eviction has yet to free.
-    pub(super) fn excess(&self, engine: &Engine) -> u64 {
-        let limit = write_limit(engine);
-        self.index_bytes.load(Relaxed).saturating_sub(limit - limit / EVICTED_DIVISOR)
+    pub(super) fn owed_bytes(&self) -> u64 {
+        self.ledger.lock().owed_bytes
     }
 }
 
@@ -123,8 +229,14 @@ fn write_limit(engine: &Engine) -> u64 {
     engine.max_memory() / 2
 }
 
+/// The size from which a new index fails on a server that evicts. It is a little above
+/// [`write_limit`], so that the index of a full cache can be dropped and created again.
+pub(crate) fn cache_build_limit(engine: &Engine) -> u64 {
+    engine.max_memory() / 16 * 9
+}
+
 /// The size from which indexes remain incomplete. It leaves space for the writes that were in a
 /// backlog when [`write_limit`] was reached.
-pub(super) fn hard_limit(engine: &Engine) -> u64 {
+pub(crate) fn hard_limit(engine: &Engine) -> u64 {
     engine.max_memory() / 8 * 7
 }

@@ -30,7 +30,7 @@ use ferric_runtime::sync::{Condvar, Mutex};
 use ferric_runtime::thread::{Builder, JoinHandle};
 use ferric_search::{Context, Error};
 
-pub(crate) use backlog::Building;
+pub(crate) use backlog::{Building, Shortage};
 use cursors::Cursors;
 use documents::retry_until_loaded;
 use index::{BATCH_KEYS, LiveIndex};
@@ -40,6 +40,7 @@ use saved::Directory;
 use waiters::{Awaited, Waiters};
 
 use crate::base::job::Job;
+use crate::state::config::Config;
 
 /// The length of a backlog at which a writer wakes the indexer.
 pub(crate) const WAKE_KEYS: usize = BATCH_KEYS;
@@ -93,6 +94,7 @@ struct Store {
     engine: Weak<Engine>,
     reserved_space: u16,
     directory: Directory,
+    config: Arc<Config>,
     run_indexer: RunIndexer,
 }
 
@@ -111,12 +113,14 @@ impl Search {
         self: &Arc<Self>,
         engine: &Arc<Engine>,
         directory: Directory,
+        config: Arc<Config>,
         run_indexer: RunIndexer,
     ) {
         self.store.get_or_init(|| Store {
             engine: Arc::downgrade(engine),
             reserved_space: engine.reserved_space(),
             directory,
+            config,
             run_indexer,
         });
         self.is_outdated.store(true, SeqCst);
@@ -250,8 +254,7 @@ impl Search {
     }
 
     pub(crate) fn reload_if_outdated(&self, engine: &Engine) {
-        if !self.is_outdated.swap(false, SeqCst) && !self.registry.load().has_retired(&self.memory)
-        {
+        if !self.is_outdated.swap(false, SeqCst) && !self.registry.load().has_retired() {
             return;
         }
         let mut access = documents::enter(engine, 0);
@@ -269,7 +272,7 @@ impl Search {
         let mut locked = access.acquire(&key)?;
         let (version, definitions) = definitions::load(&mut locked, &key)?;
         let registry = self.registry.load();
-        if version != registry.version || registry.has_retired(&self.memory) {
+        if version != registry.version || registry.has_retired() {
             // The reserved key space follows the databases.
             let next = registry.successor((version, definitions), key.space, &self.memory);
             let flags = self.first_bytes.0.iter().zip(next.first_bytes());
@@ -339,7 +342,8 @@ impl Search {
     /// Whether writes to some indexed keys have to wait or are refused.
     #[inline]
     pub(crate) fn limits_writes(&self) -> bool {
-        self.is_active() && (self.is_throttled.load(Relaxed) || self.memory.is_full())
+        self.is_active()
+            && (self.is_throttled.load(Relaxed) || self.memory.is_full() || self.memory.is_cache())
     }
 
     /// An index that covers a key and for which `accepts` holds.

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_runtime::random::HashMap;
 
-use super::backlog::Building;
 use super::definitions::StoredIndex;
 use super::index::LiveIndex;
 use super::memory::Memory;
@@ -50,9 +50,9 @@ impl Database {
     }
 }
 
-/// Whether an index is being built, with memory to spare for its predecessor.
-fn is_awaited(live: &LiveIndex, memory: &Memory) -> bool {
-    matches!(live.building(), Some(Building::Loading | Building::Scanning(_))) && !memory.is_full()
+/// Whether an index is being built or has failed, and does not need its predecessor's memory.
+fn is_awaited(live: &LiveIndex) -> bool {
+    live.building().is_some() && !live.displaces_predecessor.load(Relaxed)
 }
 
 impl Registry {
@@ -77,7 +77,7 @@ impl Registry {
                 _ => stored.parse().map(|it| Arc::new(LiveIndex::new(&stored, it, memory))),
             };
             if let Ok(live) = &entry
-                && let Some(predecessor) = self.stand_in(live).filter(|_| is_awaited(live, memory))
+                && let Some(predecessor) = self.stand_in(live).filter(|_| is_awaited(live))
             {
                 database.cover(predecessor);
                 database.predecessors.insert(stored.name.clone(), Arc::clone(predecessor));
@@ -99,11 +99,10 @@ impl Registry {
     }
 
     /// Whether it has a predecessor that its successor would not keep.
-    pub(super) fn has_retired(&self, memory: &Memory) -> bool {
+    pub(super) fn has_retired(&self) -> bool {
         let mut predecessors = self.databases.values().flat_map(|it| it.predecessors.values());
-        predecessors.any(
-            |it| !matches!(self.get(it.db, &it.name), Some(Ok(live)) if is_awaited(live, memory)),
-        )
+        predecessors
+            .any(|it| !matches!(self.get(it.db, &it.name), Some(Ok(live)) if is_awaited(live)))
     }
 
     /// The index with this name, or else the one with this alias.

@@ -49,7 +49,10 @@ impl Waiters {
         let is_reached = |waiter: &Waiter| match &waiter.awaited {
             Awaited::Built(live) | Awaited::ShortBacklog(live) if !registry.contains(live) => true,
             Awaited::Built(live) => {
-                matches!(live.building(), None | Some(Building::OutOfMemory(_)))
+                matches!(
+                    live.building(),
+                    None | Some(Building::OutOfMemory(_) | Building::Failed(_))
+                )
             }
             Awaited::ShortBacklog(live) => !live.backlog.lock().is_long(),
             Awaited::MemoryMeasured => {

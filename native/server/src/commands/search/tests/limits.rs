@@ -87,7 +87,7 @@ fn a_build_without_memory_says_so_and_continues_with_more() {
     let error = store.found("*");
     assert!(error.starts_with("OOM index i is incomplete"), "{error:.99}");
     assert_eq!((store.info("indexing"), store.say("FT.DROPINDEX i DD")), ("1".into(), error));
-    assert_ne!(store.info("percent_indexed"), "0");
+    assert_eq!(store.server.search().memory().bytes(), 0);
     assert_eq!(log.lines_with("index i is incomplete").len(), 1);
     store.server.engine().set_max_memory(64 << 20);
     wait_until!(store.info("indexing") == "0");

@@ -292,6 +292,7 @@ impl Import {
         if key.space == server.engine().reserved_space() && locked.exists(&key)? {
             return Ok(None);
         }
+        server.search().note_moved_key(server.engine(), key.space, key.bytes);
         locked.put(&key, meta, image)?;
         // The write has happened, so a version that cannot be read is no error.
         let version = locked.stored_version(&key).ok();
