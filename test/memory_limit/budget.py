@@ -5,6 +5,7 @@ Each scenario needs more data than a default test can afford.
 
 import random
 import struct
+import subprocess
 import sys
 import time
 from collections import Counter
@@ -66,6 +67,33 @@ def vector_cache_evicts_when_maxmemory_equals_the_budget(server: Server) -> None
         client.pipeline([("HSET", n, "question", vector) for n in range(first, first + 64)])
     kept = client("DBSIZE")
     expect(entries // 8 < kept < entries // 2, f"{kept} of {entries} entries are left")
+
+
+def import_keeps_documents_and_aliases_when_an_index_does_not_fit(server: Server) -> None:
+    documents, names = 5000, [f"index{n}" for n in range(8)]
+    client = start(server, 128)
+    field = ("TYPE", "FLOAT32", "DIM", 1024, "DISTANCE_METRIC", "L2")
+    client("FT.CREATE", "large", "PREFIX", 1, "d", "SCHEMA", "v", "VECTOR", "FLAT", 6, *field)
+    client.pipeline([("HSET", f"d{n}", "v", b"aaa?" * 1024) for n in range(documents)])
+    for name in names:
+        client("FT.CREATE", name, "PREFIX", 1, "none", "SCHEMA", "title", "TEXT")
+        client("FT.ALIASADD", f"of-{name}", name)
+
+    def tool(*words: str) -> subprocess.CompletedProcess[str]:
+        command = [server.program, *words, "--port", str(server.port), f"{server.directory}.rdb"]
+        return subprocess.run(command, capture_output=True, text=True, check=False)
+
+    result = tool("export", "--target", "redis8")
+    expect(result.returncode == 0, str(result))
+    client("FLUSHALL")
+    server.kill()
+    client = start(server, 16)
+    client("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+    result = tool("import")
+    expect(result.returncode == 1 and "needs about 21 MiB" in result.stdout, str(result))
+    expect(client("DBSIZE") == documents, "documents are missing")
+    # A missing alias raises an error.
+    client.pipeline([("FT.SEARCH", f"of-{name}", "*") for name in names])
 
 
 def query_for_one_field_of_cold_documents_keeps_to_the_budget(server: Server) -> None:
@@ -134,6 +162,7 @@ def inserts_into_pages_write_at_most_15_times_their_bytes(server: Server) -> Non
 SCENARIOS: dict[str, Callable[[Server], None]] = {
     "aggregation": aggregation_covers_more_documents_than_a_reply_may_have,
     "eviction": vector_cache_evicts_when_maxmemory_equals_the_budget,
+    "import": import_keeps_documents_and_aliases_when_an_index_does_not_fit,
     "cold-query": query_for_one_field_of_cold_documents_keeps_to_the_budget,
     "field-expiry": unused_hash_with_pages_frees_its_expired_fields_after_a_restart,
     "inserts": inserts_into_pages_write_at_most_15_times_their_bytes,

@@ -6,6 +6,7 @@
 //! snapshot consists of commands already.
 
 mod aof;
+mod definitions;
 mod folder;
 pub(crate) mod follow;
 mod group;

@@ -5,10 +5,10 @@ use std::io::BufRead;
 use ferric_commands::families::dump::knows_module;
 use ferric_rdb::chunked::{ChunkedWriter, EmptyCheck, Text};
 use ferric_rdb::file::{Foreign, ForeignKind, Item, Key, Reader, program};
-use ferric_rdb::search::SearchIndex;
 use ferric_rdb::{Shape, decode, payload};
 
 use super::Failure;
+use super::definitions::Definitions;
 use super::group::MAX_STRING;
 use super::pipe::SET_NEW;
 use super::report::Report;
@@ -27,9 +27,11 @@ pub(super) fn import<R: BufRead>(
     report: &mut Report,
 ) -> Result<R, Failure> {
     let mut snapshot = Snapshot { reader: Reader::new(input)?, target, report, last: None };
-    let result = snapshot.keys();
+    let mut definitions = Definitions::default();
+    let result = snapshot.keys(&mut definitions);
     // The keys before a corrupt part are still imported.
     let result = result.and(snapshot.target.end_groups());
+    let result = result.and(definitions.apply(snapshot.target, snapshot.report));
     *position = snapshot.reader.position();
     result.map(|()| snapshot.reader.into_inner())
 }
@@ -43,7 +45,7 @@ struct Snapshot<'s, R> {
 }
 
 impl<R: BufRead> Snapshot<'_, R> {
-    fn keys(&mut self) -> Result<(), Failure> {
+    fn keys(&mut self, definitions: &mut Definitions) -> Result<(), Failure> {
         loop {
             self.strings()?;
             let Some(item) = self.reader.next_item()? else { return Ok(()) };
@@ -54,9 +56,7 @@ impl<R: BufRead> Snapshot<'_, R> {
                 Item::ModuleData(module) => {
                     self.report.leave_out(&format!("data of the module type {module}"), b"");
                 }
-                Item::SearchIndexes(indexes) => {
-                    indexes.iter().try_for_each(|index| self.search_index(index))?;
-                }
+                Item::SearchIndexes(indexes) => definitions.add(indexes, self.report),
                 Item::Function(code) => self.functions(&code)?,
                 Item::Auxiliary { name, value } => self.auxiliary(&name, &value)?,
                 Item::Size(..) => {}
@@ -92,21 +92,6 @@ impl<R: BufRead> Snapshot<'_, R> {
         let replace: &[&[u8]] = if self.target.replace { &[b"REPLACE"] } else { &[] };
         let args = [&[&b"FUNCTION"[..], b"LOAD"], replace, &[code]].concat();
         self.send("FUNCTION LOAD", &library(code), &args)
-    }
-
-    /// Creates a search index. The file selects a database again before its first key.
-    fn search_index(&mut self, index: &SearchIndex) -> Result<(), Failure> {
-        self.target.select(index.db, self.report)?;
-        if !self.target.is_wanted() {
-            self.report.elsewhere += 1;
-            return Ok(());
-        }
-        self.report.search_indexes += u64::from(index.is_index());
-        index.lost.iter().for_each(|what| self.report.leave_out(what, &index.name));
-        if self.target.replace {
-            self.send("FT.DROPINDEX", &index.name, &index.drop_command())?;
-        }
-        self.send("FT.CREATE", &index.name, &index.create_command())
     }
 
     fn send(&mut self, name: &'static str, key: &[u8], args: &[&[u8]]) -> Result<(), Failure> {
