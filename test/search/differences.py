@@ -18,6 +18,7 @@ SETUP = [
     "HSET 2 t 'pi 3.14 state of art' g x n 2",
     "HSET 3 t 'fox\ncub' g y",
     "HSET 4 t invalid s 'POINT(1)'",
+    "HSET 5 t '“money” Acme™ hy\u00adphen Мир'",
 ]
 
 # The arguments of FT.SEARCH after the index, and the reason.
@@ -26,6 +27,10 @@ INTENDED = {
     "'\"fox fox\"'": "A word that is repeated in a phrase must occur twice.",
     "'the|dog|cub|pi'": "Redis drops the later alternatives after a stop word.",
     "3.14": "A number is split as in documents. Redis cannot find it.",
+    "money": "The punctuation of every script separates words. In Redis it is part of them.",
+    "acme": "A symbol is a word by itself.",
+    "hyphen": "An invisible character does not count.",
+    "мир": "Case is folded in every script. Redis folds only ASCII.",
     "cub": "A line break separates words. Redis joins them.",
     "$p PARAMS 2 p 'red fox' DIALECT 2": "A parameter is split into words. Redis finds nothing.",
     "invalid": "A document with an invalid shape is left out. Redis indexes its other fields.",

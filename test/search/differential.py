@@ -84,6 +84,8 @@ class Comparison:
         own_options = [it in AFTER_QUERY for it in command].index(True)
         query = [*command[2:own_options], "NOCONTENT", "LIMIT", "0", str(DOCUMENTS)]
         query += command[end:] if end else []
+        # Otherwise a disputed document also displaces one that both servers match.
+        query[0] = str(query[0]).replace("[KNN 5 ", f"[KNN {DOCUMENTS} ")
         _, theirs, own = self.replies([["FT.SEARCH", "i", *query]])[0]
         if isinstance(theirs, str) or isinstance(own, str) or theirs == own:
             return False

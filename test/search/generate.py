@@ -9,6 +9,7 @@ Command = list[str | bytes]
 
 # Only the field `t` has the first list, so that no phrase spans two fields.
 PROSE = ["run", "runs", "running", "key", "keys", "red", "blue", "car", "cars", "42", "café"]
+PROSE += ["книга", "λόγος", "كتاب", "हिन्दी", "北京", "re\u0301sume\u0301", "👍"]
 SHARED = ["fox", "foxes", "dog", "walked", "walk", "7", "snake_case", "ads", "ad"]
 STOP_WORDS = ["the", "of", "is"]
 TAGS = ["a", "ab", "abc", "Red", "new york", "a-b", "x.y@z", "12", "1.5", "to be", "é", "true"]
@@ -134,8 +135,11 @@ class Round:
     def word(self) -> str:
         word, long = self.pick(PROSE + SHARED), self.pick(["running", "foxes", "walked", "blue"])
         phrase = " ".join(self.random.sample(PROSE, self.random.randint(1, 2)))
-        choices = [word] * 8 + [word.capitalize(), f"{self.pick(STOP_WORDS)} {word}", f'"{phrase}"']
+        # Redis folds only the case of ASCII letters.
+        capitalized = word.capitalize() if word[0].isascii() else word
+        choices = [word] * 8 + [capitalized, f"{self.pick(STOP_WORDS)} {word}", f'"{phrase}"']
         choices += [f"{long[:3]}*", f"*{long[-2:]}", f"*{long[1:3]}*", f"%{long[1:]}%"]
+        choices += [self.pick(["кни*", "*ига", "*تا*", "हिन*"])]
         if self.dialect > 1:
             choices += [f"w'{long[0]}?{long[2]}*'"]
             if self.chance(0.05):
@@ -188,13 +192,22 @@ class Round:
         separators = [" ", " ", "|", " | "]
         return operands[0] + "".join(self.pick(separators) + it for it in operands[1:])
 
+    def optional(self) -> str:
+        """Optional words as libraries send them for a hybrid query. All may be stop words."""
+        words = self.pick([PROSE, ["the", "is"]])
+        return f"~@t:({self.pick([' | ', ' ']).join(self.some(lambda: self.pick(words), 3))})"
+
     def query(self) -> str:
         if self.chance(0.05):
             words = " ".join(self.random.sample(["red", "blue", "café"], 2))
             order = self.pick(["true", "false"])
             return f"({words})=>{{$slop:{self.random.randint(0, 2)}; $inorder:{order}}}"
         query = self.expression(2)
-        if self.dialect > 1 and self.chance(0.05):
+        is_hybrid = self.chance(0.1)
+        if is_hybrid:
+            clause = self.pick([self.optional(), self.pick(["", "-", "@t:"]) + self.pick(STOP_WORDS)])
+            query = self.pick([clause, f"({query}) ({clause})"])
+        if self.dialect > 1 and self.chance(0.7 if is_hybrid else 0.05):
             return f"({query})=>[KNN 5 @v {self.parameter(bytes(8))} AS distance]"
         return query + (f" ~{self.pick(PROSE[:5])}" if self.chance(0.03) else "")
 

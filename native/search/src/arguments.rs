@@ -14,6 +14,7 @@ const MISSING: &str = "Expected an argument, but none provided";
 const MALFORMED: &str = "Could not convert argument to expected type";
 
 /// The arguments that have not been read yet.
+#[derive(Clone, Copy)]
 pub(crate) struct Arguments<'a>(&'a [&'a [u8]]);
 
 impl<'a> Arguments<'a> {

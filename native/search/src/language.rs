@@ -4,7 +4,7 @@ use std::ops::{Range, RangeInclusive};
 
 use frostem::{Algorithm, Stemmer};
 
-use crate::words::{fold, take_word};
+use crate::words::{Role, first_character, fold_word, take_word};
 
 /// Lengths in bytes of the indexed words that are stemmed. Longer ones are identifiers or encoded
 /// data. As in Redis, a query also stems shorter ones.
@@ -57,6 +57,8 @@ pub(crate) struct Word {
     /// Where it is written, with its escapes.
     pub span: Range<usize>,
     pub folded: Vec<u8>,
+    /// It is a character that is a word by itself.
+    pub stands_alone: bool,
 }
 
 impl Language {
@@ -90,44 +92,44 @@ impl Language {
         let mut start = 0;
         std::iter::from_fn(move || {
             while start < text.len() {
-                let (len, word) = self.first_word(&text[start..]);
-                let span = start..start + len;
-                start += len.max(1);
-                if !word.is_empty() {
-                    return Some(Word { span, folded: fold(&word) });
+                let (role, len) = self.first_role(&text[start..]);
+                let mut span = start..start + len;
+                start = span.end;
+                if !matches!(role, Role::Letter | Role::Symbol) {
+                    continue;
+                }
+                let stands_alone = role == Role::Symbol;
+                while span.end < text.len() {
+                    span.end += match self.first_role(&text[span.end..]) {
+                        (Role::Mark | Role::Invisible, len) => len,
+                        (Role::Letter, len) if !stands_alone => len,
+                        _ => break,
+                    };
+                }
+                start = span.end;
+                let folded = fold_word(&take_word(&mut &text[span.clone()]));
+                if !folded.is_empty() {
+                    return Some(Word { span, folded, stands_alone });
                 }
             }
             None
         })
     }
 
-    /// The bytes that the start of a text takes, and its word. That is empty for a separator.
-    fn first_word(self, text: &[u8]) -> (usize, Vec<u8>) {
-        let mut run = text;
-        if self.splits_characters() {
-            if let Some(character) = wide_character(text) {
-                let len = character.len_utf8();
-                return (
-                    len,
-                    if character.is_alphanumeric() { text[..len].into() } else { vec![] },
-                );
-            }
-            let ends_run = |at: &usize| text[*at] == b' ' || wide_character(&text[*at..]).is_some();
-            let is_plain = |at: &usize| text[at - 1] != b'\\';
-            let end = (1..text.len()).take(MAX_RUN_BYTES).filter(is_plain).find(ends_run);
-            run = &text[..end.unwrap_or(text.len().min(MAX_RUN_BYTES))];
+    /// The role and the length of the first character of a text. An escaped one is a letter.
+    #[inline]
+    fn first_role(self, text: &[u8]) -> (Role, usize) {
+        let Some(character) = first_character(text) else { return (Role::Letter, 1) };
+        if character == '\\' && text.len() > 1 {
+            return (Role::Letter, 1 + first_character(&text[1..]).map_or(1, char::len_utf8));
         }
-        let mut rest = run;
-        let word = take_word(&mut rest);
-        (run.len() - rest.len(), word)
+        let role = match Role::of(character) {
+            Role::Letter if character >= FIRST_WIDE && self.splits_characters() => Role::Symbol,
+            role => role,
+        };
+        (role, character.len_utf8())
     }
 }
 
-/// In Chinese text, a longer word of another script is cut, which bounds the search for its end.
-const MAX_RUN_BYTES: usize = 256;
-
-/// The first character of a text, if it is from the blocks of Chinese characters and punctuation.
-fn wide_character(text: &[u8]) -> Option<char> {
-    let first = text[..text.len().min(4)].utf8_chunks().next()?.valid().chars().next()?;
-    (first >= '\u{2000}').then_some(first)
-}
+/// In Chinese text, the letters before this one are those of alphabets, and form words as usual.
+const FIRST_WIDE: char = '\u{2000}';

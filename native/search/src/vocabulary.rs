@@ -13,7 +13,7 @@ use crate::index::{Index, Postings};
 use crate::limits::{MAX_EXPANSIONS, MAX_PATTERN_BYTES};
 use crate::request::Request;
 use crate::schema::FieldType;
-use crate::words::{fold, is_within_edits};
+use crate::words::{fold_word, is_within_edits};
 
 /// The options of `FT.SPELLCHECK`.
 #[derive(Default)]
@@ -79,14 +79,14 @@ impl Index {
         context: &Context<'_>,
     ) -> std::result::Result<Spelling, Error> {
         let (meter, mut seen) = (WorkMeter::new(context), BTreeSet::new());
-        let excluded: BTreeSet<Vec<u8>> = options.excluded.iter().map(|it| fold(it)).collect();
+        let excluded: BTreeSet<Vec<u8>> = options.excluded.iter().map(|it| fold_word(it)).collect();
         let (mut words, mut correction_count) = (Vec::new(), 0);
         for (fields, pattern) in request.plan.query.sought_words() {
             let Some(word) = pattern.word().filter(|word| seen.insert(*word)) else { continue };
             let mut found = self.similar(fields, word, options.distance, (context, &meter))?;
             let is_correct = found.contains_key(word) || excluded.contains(word);
             let characters: Vec<char> = String::from_utf8_lossy(word).chars().collect();
-            for included in options.included.iter().map(|included| fold(included)) {
+            for included in options.included.iter().map(|included| fold_word(included)) {
                 meter.spend(1)?;
                 if is_within_edits(&characters, &included, options.distance) {
                     found.entry(included).or_default();

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use unicode_properties::{GeneralCategory, UnicodeGeneralCategory};
+
 /// The stop words of an index that names none, as in Redis.
 const DEFAULT_STOP_WORDS: &str = "a an and are as at be but by for if in into is it no not of on \
     or such that the their then there these they this to was will with";
@@ -11,7 +13,7 @@ pub(crate) struct StopWords(BTreeSet<Vec<u8>>);
 
 impl StopWords {
     pub fn new<'w>(words: impl Iterator<Item = &'w [u8]>) -> StopWords {
-        StopWords(words.map(fold).collect())
+        StopWords(words.map(fold_word).collect())
     }
 
     pub fn english() -> StopWords {
@@ -27,7 +29,87 @@ impl StopWords {
     }
 }
 
-/// Whether a byte belongs to a word without being escaped.
+/// What a character does in a text.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// Also a digit, `_`, and a byte that is not UTF-8.
+    Letter,
+    /// Belongs to the character before it.
+    Mark,
+    /// Neither separates words nor counts in them, like a soft hyphen or a mark of direction.
+    Invisible,
+    /// A word by itself, like an emoji or a currency sign.
+    Symbol,
+    Separator,
+}
+
+impl Role {
+    pub fn of(character: char) -> Role {
+        use GeneralCategory::*;
+        match character {
+            'a'..='z' | 'A'..='Z' | '0'..='9' | '_' => Role::Letter,
+            // The zero-width space divides the words of scripts such as Thai.
+            '\0'..='\x7f' | '\u{200b}' => Role::Separator,
+            // Variation selectors only choose a glyph.
+            '\u{fe00}'..='\u{fe0f}' | '\u{e0100}'..='\u{e01ef}' => Role::Invisible,
+            _ => match character.general_category() {
+                NonspacingMark | SpacingMark | EnclosingMark => Role::Mark,
+                Format => Role::Invisible,
+                MathSymbol | CurrencySymbol | OtherSymbol => Role::Symbol,
+                UppercaseLetter | LowercaseLetter | TitlecaseLetter | ModifierLetter
+                | OtherLetter | DecimalNumber | LetterNumber | OtherNumber | PrivateUse
+                | Unassigned => Role::Letter,
+                _ => Role::Separator,
+            },
+        }
+    }
+}
+
+/// `None` unless the text begins with UTF-8.
+#[inline]
+pub(crate) fn first_character(text: &[u8]) -> Option<char> {
+    match *text.first()? {
+        byte if byte.is_ascii() => Some(byte.into()),
+        _ => text[..text.len().min(4)].utf8_chunks().next()?.valid().chars().next(),
+    }
+}
+
+/// The length of the space, of any script, with which a text begins.
+pub(crate) fn space_len(text: &[u8]) -> Option<usize> {
+    first_character(text).filter(|it| it.is_whitespace()).map(char::len_utf8)
+}
+
+/// The length of the operand of a query with which a text begins. Punctuation beyond ASCII is never
+/// syntax, so an operand may have several words.
+pub(crate) fn operand_len(text: &[u8]) -> usize {
+    let mut len = 0;
+    loop {
+        len += match &text[len..] {
+            [b'\\', _, ..] => 2,
+            rest @ [byte, ..] if is_word_byte(*byte) && space_len(rest).is_none() => 1,
+            _ => return len,
+        };
+    }
+}
+
+/// A word as it is indexed: in lower case, and without invisible characters.
+pub(crate) fn fold_word(word: &[u8]) -> Vec<u8> {
+    match str::from_utf8(word) {
+        Ok(word) if !word.is_ascii() => {
+            let visible = word.chars().filter(|it| Role::of(*it) != Role::Invisible);
+            // Without this, Greek and Turkish words in capitals would differ from their lower case.
+            let unified = visible.map(|it| match it {
+                'ς' => 'σ',
+                'İ' => 'i',
+                other => other,
+            });
+            unified.flat_map(char::to_lowercase).collect::<String>().into_bytes()
+        }
+        _ => word.to_ascii_lowercase(),
+    }
+}
+
+/// Whether a byte belongs to a name in a query without being escaped.
 pub(crate) fn is_word_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
 }
@@ -43,7 +125,7 @@ pub(crate) fn fold(text: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Removes the word at the start of `text`, and returns it without escapes. It may be empty.
+/// Removes the name at the start of `text`, and returns it without escapes. It may be empty.
 pub(crate) fn take_word(text: &mut &[u8]) -> Vec<u8> {
     let mut word = Vec::new();
     loop {

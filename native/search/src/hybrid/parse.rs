@@ -101,17 +101,27 @@ impl<'a> Written<'a> {
                 ("K", count) if !is_range => size = Some(escaped(count)),
                 ("RADIUS", radius) if is_range => size = Some(escaped(radius)),
                 ("YIELD_SCORE_AS", name) => self.score_names[1] = Some(name),
-                ("EF_RUNTIME" | "EPSILON", value) => {
+                ("EF_RUNTIME" | "EPSILON" | "SHARD_K_RATIO", value) => {
                     attributes.extend([b"$", option, b":", &escaped(value), b";"].concat());
                 }
                 _ => return Err(unsupported("VSIM option", option)),
             }
         }
         let size = size.ok_or_else(|| invalid!("Missing required argument RADIUS"))?;
-        let filter = if input.accept("FILTER") { input.value("FILTER")? } else { b"*" };
+        let mut filter = None;
+        if input.accept("FILTER") {
+            filter = Some(parse_filter(input, &mut attributes)?);
+        }
         if input.accept("YIELD_SCORE_AS") {
             self.score_names[1] = Some(input.value("YIELD_SCORE_AS")?);
         }
+        // Here, a filter without a count is a step of the aggregation.
+        let mut ahead = *input;
+        if filter.is_none() && ahead.accept("FILTER") && is_counted_filter(ahead) {
+            *input = ahead;
+            filter = Some(parse_filter(input, &mut attributes)?);
+        }
+        let filter = filter.unwrap_or(b"*");
         let clause = match is_range {
             true => [b" @", &field[..], b":[VECTOR_RANGE ", &size].concat(),
             false => [b"=>[KNN ", &size[..], b" @", &field].concat(),
@@ -189,6 +199,42 @@ impl<'a> Written<'a> {
             }
         }
         Ok(())
+    }
+}
+
+/// Whether the arguments after `FILTER` begin with a count. A number can also be the query of the
+/// older form, but then the end or an option follows.
+fn is_counted_filter(mut input: Arguments<'_>) -> bool {
+    const OPTIONS: &str = "YIELD_SCORE_AS COMBINE PARAMS TIMEOUT NOSORT LOAD GROUPBY SORTBY APPLY \
+        FILTER LIMIT POLICY BATCH_SIZE";
+    let Some((count, query)) = input.next().zip(input.next()) else { return false };
+    let is_option = OPTIONS.split(' ').any(|it| it.as_bytes() == query);
+    matches!(count, b"1" | b"3" | b"5") && !is_option
+}
+
+/// Parses what follows the `FILTER` of `VSIM`. Returns its query, and appends its policy to the
+/// attributes of the vector clause.
+fn parse_filter<'a>(input: &mut Arguments<'a>, attributes: &mut Vec<u8>) -> Result<&'a [u8]> {
+    let mut counted = None;
+    if is_counted_filter(*input) {
+        counted = Some(Arguments::new(input.list("FILTER", MAX_LIST_ITEMS)?));
+    }
+    let options = counted.as_mut().unwrap_or(input);
+    let query = options.value("FILTER")?;
+    loop {
+        let (name, value) = if options.accept("POLICY") {
+            let is_exact = options.accept("ADHOC");
+            ("HYBRID_POLICY", if is_exact { b"ADHOC_BF" } else { options.value("POLICY")? })
+        } else if options.accept("BATCH_SIZE") {
+            ("BATCH_SIZE", options.value("BATCH_SIZE")?)
+        } else {
+            break;
+        };
+        attributes.extend([b"$", name.as_bytes(), b":", &escaped(value), b";"].concat());
+    }
+    match counted.and_then(|rest| rest.peek()) {
+        Some(option) => Err(unsupported("FILTER option", option)),
+        None => Ok(query),
     }
 }
 

@@ -14,7 +14,7 @@ const MAGIC: [u8; 8] = *b"FERRICFT";
 
 /// Increment this when the layout or the extraction of documents changes. An index of another
 /// version is refused, and the caller builds it again from the keys.
-const FORMAT_VERSION: u32 = 4;
+const FORMAT_VERSION: u32 = 5;
 
 impl Failures {
     pub(super) fn save(&self, out: &mut BlockWriter<'_>) -> io::Result<()> {

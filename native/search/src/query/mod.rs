@@ -1,6 +1,7 @@
 //! The query language: its syntax tree, bound to a schema, and its parser.
 
 mod condition;
+mod divided;
 mod explain;
 mod parse;
 mod pattern;

@@ -20,7 +20,7 @@ use crate::arguments::{integer, keyword, non_negative};
 use crate::error::{Result, invalid, unsupported};
 use crate::limits::{MAX_CLAUSES, MAX_LIST_ITEMS, MAX_QUERY_BYTES, MAX_QUERY_NESTING};
 use crate::schema::Definition;
-use crate::words::take_word;
+use crate::words::{operand_len, space_len};
 
 /// Punctuation that separates words and has no other meaning between them.
 const IGNORED_PUNCTUATION: &[u8] = b"!#&+,./<>?^`";
@@ -70,7 +70,8 @@ pub(crate) fn parse(
     if parser.scanner.peek().is_some() {
         return Err(parser.scanner.error());
     }
-    let mut filter = filter.unwrap_or(Clause::Nothing);
+    // As in Redis, a filter of only stop words does not restrict the nearest vectors.
+    let mut filter = filter.unwrap_or(if has_nearest { Clause::All } else { Clause::Nothing });
     if nearest.is_some() {
         remove_stems(&mut filter);
     }
@@ -140,10 +141,10 @@ impl<'a> Parser<'a> {
                 [b'=', rest @ ..] => !rest.starts_with(b">"),
                 _ => false,
             };
-            if !is_ignored {
+            let Some(len) = is_ignored.then_some(1).or(space_len(self.scanner.rest)) else {
                 return;
-            }
-            self.scanner.advance(1);
+            };
+            self.scanner.advance(len);
         }
     }
 
@@ -166,9 +167,9 @@ impl<'a> Parser<'a> {
             rest if self.options.dialect > 1 && rest.starts_with(b"ismissing(") => {
                 return Token::Condition;
             }
-            _ => take_word(&mut ahead.rest),
-        };
-        let word_len = ahead.offset() - self.scanner.offset();
+            _ => (),
+        }
+        let word_len = operand_len(self.scanner.rest);
         match self.scanner.rest.get(word_len.max(number_len)) {
             Some(b'*') => Token::Pattern,
             _ if number_len > 0 && number_len >= word_len => Token::Number,

@@ -33,6 +33,10 @@ impl Pattern {
         }
     }
 
+    pub(super) fn fuzzy(word: &[u8], edits: usize) -> Pattern {
+        Pattern::Fuzzy(String::from_utf8_lossy(word).chars().collect(), edits)
+    }
+
     /// The word as it was written, unless this is a pattern.
     pub fn word(&self) -> Option<&[u8]> {
         match self {

@@ -1,17 +1,18 @@
 //! Words, phrases and patterns in a query.
 
+use super::divided::Form;
 use super::parse::Parser;
 use super::precedence::Token;
-use super::{Clause, Pattern, Proximity};
+use super::{Clause, Pattern};
 use crate::error::{Error, Result, excerpt, invalid};
 use crate::limits::MAX_PATTERN_BYTES;
 use crate::schema::FieldType;
-use crate::words::{self, fold, is_word_byte};
+use crate::words::{fold, is_word_byte, operand_len, take_word};
 
 /// The maximum edit distance of a fuzzy word, which is written as that many `%` on each side.
 const MAX_EDITS: usize = 3;
 
-impl Parser<'_> {
+impl<'a> Parser<'a> {
     /// In dialect 1, words in a row are one operand. A stop word ends the row, and only the first
     /// two words may be numbers.
     pub fn word_list(&mut self, mut next: Token) -> Result<Option<Clause>> {
@@ -35,6 +36,9 @@ impl Parser<'_> {
     pub fn text(&mut self) -> Result<Option<Clause>> {
         self.count_clause()?;
         if let Some(glob) = self.wildcard()? {
+            if !glob.is_ascii() {
+                return Ok(self.divided(&glob, Form::Wildcard)?.or(Some(Clause::Nothing)));
+            }
             return Ok(Some(self.word_clause(Pattern::Wildcard(fold(&glob)))));
         }
         match self.scanner.peek() {
@@ -51,34 +55,28 @@ impl Parser<'_> {
         }
         let parameter = self.parameter()?;
         let number = &self.scanner.rest[..self.scanner.number_len()];
-        let word = match parameter {
-            Some(value) => self.count_bytes(value.len()).map(|()| fold(value))?,
-            None => self.word_or_number()?,
+        let written = match parameter {
+            Some(value) => self.count_bytes(value.len()).map(|()| value)?,
+            None => self.operand_text(number.len())?,
         };
         let star_after = self.scanner.accept_adjacent("*");
-        if star_before || star_after {
+        let has_star = star_before || star_after;
+        let is_number = parameter.is_none() && written == number;
+        if has_star && written.is_ascii() {
+            let is_literal = parameter.is_some() || is_number;
+            let word = if is_literal { fold(written) } else { fold(&take_word(&mut &*written)) };
             return Ok(Some(self.word_clause(Pattern::affixed(star_before, word, star_after))));
         }
         // In a document, the sign and the point of a number separate words.
-        if parameter.is_none() && word == fold(number) && !word.iter().copied().all(is_word_byte) {
-            return self.phrase_of(&word);
+        if is_number && !number.iter().copied().all(is_word_byte) {
+            return self.phrase_of(number);
         }
-        if self.options.language.splits_characters() && !word.is_ascii() {
-            return self.phrase_of(&word);
-        }
-        if parameter.is_none() {
-            return Ok((!self.is_stop_word(&word)).then(|| self.stemmed(word)));
+        if written.is_empty() && self.indexes_empty_text() {
+            return Ok(Some(self.word_clause(Pattern::Exact(Vec::new()))));
         }
         // A parameter is split as a document is, so its punctuation is never syntax.
-        if word.is_empty() && self.indexes_empty_text() {
-            return Ok(Some(self.word_clause(Pattern::Exact(word))));
-        }
-        let mut all = None;
-        for word in self.words_of(&word)? {
-            let clause = self.stemmed(word);
-            all = self.both(all, Some(clause));
-        }
-        Ok(all.or(Some(Clause::Nothing)))
+        let clause = self.divided(written, Form::Affixed { star_before, star_after })?;
+        Ok(clause.or((parameter.is_some() || has_star).then_some(Clause::Nothing)))
     }
 
     /// Parses `w'...'` if it comes next, and returns it as a glob pattern.
@@ -103,15 +101,12 @@ impl Parser<'_> {
         Ok(Some(glob))
     }
 
-    fn word_or_number(&mut self) -> Result<Vec<u8>> {
-        let mut as_number = self.scanner;
-        let number = as_number.advance(as_number.number_len());
-        let word = self.scanner.word();
-        if as_number.offset() > self.scanner.offset() {
-            self.scanner = as_number;
-            return Ok(fold(number));
+    /// The operand that comes directly next with its escapes, or else a longer number.
+    fn operand_text(&mut self, number_len: usize) -> Result<&'a [u8]> {
+        match operand_len(self.scanner.rest).max(number_len) {
+            0 => Err(self.scanner.error()),
+            len => Ok(self.scanner.advance(len)),
         }
-        word.map(|word| fold(&word))
     }
 
     fn phrase(&mut self) -> Result<Option<Clause>> {
@@ -134,14 +129,9 @@ impl Parser<'_> {
     }
 
     fn phrase_of(&mut self, text: &[u8]) -> Result<Option<Clause>> {
-        let words = self.words_of(text)?.into_iter();
-        let mut clauses: Vec<_> =
-            words.map(|word| self.word_clause(Pattern::Exact(word))).collect();
-        if clauses.len() > 1 {
-            return Ok(Some(Clause::And(clauses, Proximity { slop: Some(0), in_order: true })));
-        }
+        let words = self.words_of(text)?.into_iter().map(Pattern::Exact).collect();
         // A filter on a phrase of stop words must not widen the query by disappearing.
-        Ok(clauses.pop().or(Some(Clause::Nothing)))
+        Ok(self.in_a_row(words).or(Some(Clause::Nothing)))
     }
 
     /// Redis OM expects this error for a stop word in a phrase, and explains it to its user.
@@ -149,7 +139,7 @@ impl Parser<'_> {
         let mut rest = phrase;
         loop {
             let offset = start + phrase.len() - rest.len();
-            let word = words::take_word(&mut rest);
+            let word = take_word(&mut rest);
             if !word.is_empty() && self.is_stop_word(&fold(&word)) {
                 return Err(invalid!("Syntax error at offset {offset} near {}", excerpt(&word)));
             }
@@ -161,21 +151,25 @@ impl Parser<'_> {
 
     fn fuzzy(&mut self) -> Result<Clause> {
         let edits = self.scanner.take_while(|byte| byte == b'%').len();
-        let word = match self.parameter()? {
-            Some(value) => value.to_vec(),
-            None => self.scanner.word()?,
+        let (written, word) = match self.parameter()? {
+            Some(value) => (value, value.to_vec()),
+            None => self.operand_text(0).map(|text| (text, take_word(&mut &*text)))?,
         };
         if edits > MAX_EDITS || !self.scanner.accept_adjacent(&"%".repeat(edits)) {
             return Err(self.scanner.error());
         }
         check_pattern_length(&word)?;
-        let characters = String::from_utf8_lossy(&fold(&word)).chars().collect();
-        Ok(self.word_clause(Pattern::Fuzzy(characters, edits)))
+        if !word.is_ascii() {
+            return Ok(self.divided(written, Form::Fuzzy { edits })?.unwrap_or(Clause::Nothing));
+        }
+        Ok(self.word_clause(Pattern::fuzzy(&fold(&word), edits)))
     }
 
     fn words_of(&mut self, text: &[u8]) -> Result<Vec<Vec<u8>>> {
         let mut words = Vec::new();
-        for word in self.options.language.words(text).map(|word| word.folded) {
+        for word in
+            self.definition.divider(self.options.language).words(text).map(|word| word.folded)
+        {
             if !self.is_stop_word(&word) {
                 self.count_clause()?;
                 words.push(word);
@@ -184,11 +178,11 @@ impl Parser<'_> {
         Ok(words)
     }
 
-    fn is_stop_word(&self, word: &[u8]) -> bool {
+    pub fn is_stop_word(&self, word: &[u8]) -> bool {
         !self.options.keeps_stop_words && self.definition.stop_words.contains(word)
     }
 
-    fn stemmed(&mut self, word: Vec<u8>) -> Clause {
+    pub fn stemmed(&mut self, word: Vec<u8>) -> Clause {
         let is_stemmed = |field: &usize| {
             matches!(self.definition.fields[*field].kind, FieldType::Text { stemmed: true, .. })
         };
@@ -199,7 +193,7 @@ impl Parser<'_> {
         self.word_clause(Pattern::Stemmed { word, stem })
     }
 
-    fn word_clause(&mut self, pattern: Pattern) -> Clause {
+    pub fn word_clause(&mut self, pattern: Pattern) -> Clause {
         self.has_words = true;
         let end = self.scope.last().map_or(0, |field| field + 1);
         self.searched_field_count = self.searched_field_count.max(end);

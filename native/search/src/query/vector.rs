@@ -46,6 +46,12 @@ impl Parser<'_> {
                 }
                 // The filter is applied during the search of the graph, so there are no batches.
                 "BATCH_SIZE" => _ = integer(&value, "BATCH_SIZE", 1..=usize::MAX)?,
+                // It permits a group to return fewer neighbors. Here each returns all.
+                "SHARD_K_RATIO" => {
+                    if !parse_f64(&value).is_some_and(|ratio| ratio > 0.0 && ratio <= 1.0) {
+                        return Err(invalid!("SHARD_K_RATIO must be above 0 and at most 1"));
+                    }
+                }
                 _ => return Err(unsupported("KNN option", &option)),
             }
         }

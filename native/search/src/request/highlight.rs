@@ -177,8 +177,9 @@ fn tokens(
     let is_stemmed = definition.stemming(&definition.fields[field]) != Stemming::None;
     let mut patterns = query.sought_words();
     patterns.retain(|(fields, _)| fields.contains(&field));
-    let words = query.language.words(text).filter(|it| !definition.stop_words.contains(&it.folded));
-    let token = |Word { span, folded }| {
+    let words = definition.divider(query.language).words(text);
+    let words = words.filter(|it| !definition.stop_words.contains(&it.folded));
+    let token = |Word { span, folded, .. }| {
         meter.spend(1 + patterns.len())?;
         let stem = is_stemmed.then(|| query.language.indexed_stem(&folded)).flatten();
         let matched = patterns.iter().position(|(_, it)| it.matches(&folded, stem.as_deref()));
@@ -243,7 +244,11 @@ fn write_marked(
 ) {
     let mut written = span.start;
     if let Some([open, close]) = tags {
-        for Token { span, .. } in tokens.iter().filter(|token| token.matched.is_some()) {
+        // The characters of a Chinese word get one pair of tags.
+        let rows = tokens
+            .chunk_by(|a, b| a.span.end == b.span.start && a.matched.and(b.matched).is_some());
+        for row in rows.filter(|row| row[0].matched.is_some()) {
+            let span = row[0].span.start..row[row.len() - 1].span.end;
             for part in [&text[written..span.start], open, &text[span.clone()], close] {
                 out.extend_from_slice(part);
             }

@@ -224,6 +224,12 @@ impl Definition {
         }
     }
 
+    /// The language that divides a query into words. The query's own matters only if documents have
+    /// theirs.
+    pub(crate) fn divider(&self, of_query: Language) -> Language {
+        if self.language_field.is_some() { of_query } else { self.language }
+    }
+
     /// The position of the field that queries call `name`.
     pub(crate) fn field_named(&self, name: &[u8]) -> Option<usize> {
         self.fields.iter().position(|field| field.name == name)

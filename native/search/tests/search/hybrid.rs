@@ -57,8 +57,41 @@ fn invalid_or_unsupported_hybrid_request_names_its_cause() {
         ("SEARCH red VSIM @t V:0", "Expected a VECTOR field"),
         ("SEARCH red VSIM @v V:0 RANGE 0", "RADIUS"),
         ("SEARCH red VSIM @v V:0 COMBINE RRF 2 ALPHA 1", "`ALPHA` is not supported"),
+        ("SEARCH red VSIM @v V:0 FILTER 3 car POLICY FAST", "`FAST` is not supported"),
+        ("SEARCH red VSIM @v V:0 FILTER 3 car SIZE 1", "`SIZE` is not supported"),
+        ("SEARCH red VSIM @v V:0 FILTER 3 car", "Bad arguments for FILTER"),
+        ("SEARCH red VSIM @v V:0 KNN 4 K 1 SHARD_K_RATIO 2", "at most 1"),
         ("SEARCH red VSIM @v V:0 WITHCURSOR", "`WITHCURSOR` is not supported"),
     ] {
         assert_contains(&hybrid(line), cause);
     }
+}
+
+#[test]
+fn vector_filter_is_read_with_and_without_a_count() {
+    for clause in [
+        "FILTER @g:{y}",
+        "FILTER @g:{y} POLICY ADHOC_BF",
+        "FILTER 1 @g:{y}",
+        "FILTER 3 @g:{y} POLICY adhoc YIELD_SCORE_AS near",
+        "FILTER 5 @g:{y} POLICY BATCHES BATCH_SIZE 9",
+        "KNN 4 K 3 SHARD_K_RATIO 0.5 YIELD_SCORE_AS near FILTER 1 van",
+        "RANGE 2 RADIUS 99 FILTER 1 van",
+        "YIELD_SCORE_AS near FILTER @near==0.5",
+    ] {
+        let reply = hybrid(&format!("SEARCH none VSIM @v V:0 {clause} LIMIT 0 9"));
+        assert_contains(&reply, "results [[__key c ");
+        assert_eq!(reply.matches("__key").count(), 1, "{clause}");
+    }
+    assert_contains(&hybrid("SEARCH none VSIM @v V:0 FILTER 1 LIMIT 0 9"), "total_results :0");
+}
+
+#[test]
+fn clause_without_words_leaves_the_nearest_vectors() {
+    let index = Fixture::new(SCHEMA, &DOCUMENTS);
+    for filter in ["~@t:(it)", "~@t:(to | be)", "the", "-the", "~@t:(— | “it”)", "~$p"] {
+        let line = format!("`({filter})=>[KNN 2 @v $q]` PARAMS 4 q V:0 p the DIALECT 2");
+        assert_eq!(index.keys(&line), ["b", "c"], "{filter}");
+    }
+    assert_contains(&hybrid("SEARCH the VSIM @v V:0 FILTER 1 it"), "total_results :4");
 }

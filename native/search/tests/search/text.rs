@@ -92,3 +92,84 @@ fn spelling_is_merged_from_the_words_of_all_indexes() {
     let reply = indexes[0].render(|out| merged.write(out));
     assert_eq!(reply, "[[TERM carz [[0.5 cart] [0.25 card] [0 carp]]]]");
 }
+
+/// Checks that each query finds only the first of two texts.
+fn assert_finds(options: &str, texts: [&str; 2], parameter: &str, queries: &[&str]) {
+    let documents = [format!("1 t `{}`", texts[0]), format!("2 t `{}`", texts[1])];
+    let index = Fixture::new(&format!("{options}SCHEMA t TEXT"), &[&documents[0], &documents[1]]);
+    for query in queries {
+        let line = format!("`{query}` NOCONTENT PARAMS 2 p `{parameter}` DIALECT 2");
+        assert_eq!(index.search(&line), "[:1 1]", "{query}");
+    }
+}
+
+#[test]
+fn punctuation_and_spaces_of_every_script_separate_words() {
+    for (text, word) in [
+        ("a “refund” today", "refunds"),
+        ("late—again…", "again"),
+        ("Anna’s", "Anna's"),
+        ("New\u{a0}York", "\"new york\""),
+        ("¿Dónde?", "dónde"),
+        ("«Мир»", "мир"),
+        ("मेरी किताब।", "किताब"),
+        ("كتاب، قلم", "كتاب"),
+        ("ภาษา\u{200b}ไทย", "ไทย"),
+        ("Acme™ 50€", "acme 50"),
+        ("great❤\u{fe0f}", "❤"),
+        ("\u{feff}hy\u{ad}phen\u{200f}", "hyphen"),
+    ] {
+        assert_finds("", [text, "other"], text, &[word, text, "$p", &format!("\"{text}\"")]);
+    }
+}
+
+#[test]
+fn greek_and_turkish_capitals_match_their_lower_case() {
+    assert_finds("", ["ΛΌΓΟΣ İzmir", "other"], "x", &["λόγος", "*γος", "izmir"]);
+    assert_finds("LANGUAGE greek ", ["άνθρωπος", "other"], "x", &["ανθρώπους"]);
+}
+
+#[test]
+fn combining_marks_and_escaped_characters_stay_in_their_word() {
+    assert_finds("", ["re", "re\u{301}sume\u{301}"], "x", &["re"]);
+    assert_finds("", ["हिन", "हिन्दी"], "x", &["हिन"]);
+    assert_finds("", [r"x\—y", "x—y"], r"x\—y", &[r"x\—y", "$p", r"x\—*"]);
+}
+
+#[test]
+fn patterns_and_operators_cover_all_words_of_their_operand() {
+    let queries = ["l’hôt*", "$p*", "“hôt*”", "%l’hôtal%", "w'l’hôt*'", "-l’eau", "l — près"];
+    assert_finds("", ["Près de l’hôtel", "l’eau"], "l’hô", &queries);
+}
+
+#[test]
+fn chinese_patterns_and_parameters_are_divided_as_documents_are() {
+    let texts = ["在北京大学买iPhone15手机，很便宜", "京北学大，机手便宜"];
+    let queries = [
+        "北京*",
+        "*京大*",
+        "*手机",
+        "$p",
+        "$p*",
+        "买iph*",
+        "*15手机",
+        "便宜\u{3000}手机",
+        "手机、便宜",
+        "w'北京*'",
+        "w'北??学'",
+        "w'*京大*手机'",
+        "%北京%",
+    ];
+    assert_finds("LANGUAGE chinese ", texts, "手机 便宜", &queries);
+}
+
+#[test]
+fn highlight_divides_text_as_the_index_does() {
+    let index = Fixture::new("SCHEMA t TEXT", &["1 t “refund”—l’hôtel"]);
+    let reply = index.search("`refund hôtel` HIGHLIGHT");
+    assert_eq!(reply, "[:1 1 [t “<b>refund</b>”—l’<b>hôtel</b>]]");
+    let index = Fixture::new("LANGUAGE chinese SCHEMA t TEXT", &["1 t 在北京。"]);
+    for line in ["北京* HIGHLIGHT", "北京 HIGHLIGHT LANGUAGE english"] {
+        assert_eq!(index.search(line), "[:1 1 [t 在<b>北京</b>。]]");
+    }
+}

@@ -73,7 +73,7 @@ fn clause_returns_its_distance_under_its_alias() {
         ("*=>[KNN 1 @g $q]", "Expected a VECTOR field"),
         ("*=>[KNN 1 @v $q AS g]", "Property `g` already exists in schema"),
         ("*=>[KNN 1 @v $q EF_RUNTIME 5]", "Invalid option EF_RUNTIME"),
-        ("*=>[KNN 1 @v $q SHARD_K_RATIO 1]", "`SHARD_K_RATIO` is not supported"),
+        ("*=>[KNN 1 @v $q SEARCH_WINDOW 1]", "`SEARCH_WINDOW` is not supported"),
         ("@v:[VECTOR_RANGE -1 $q]", "radius"),
     ] {
         assert_contains(&index.search(&format!("`{query}` DIALECT 2 PARAMS 4 q V:0 k 2")), cause);
