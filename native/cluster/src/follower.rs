@@ -145,21 +145,45 @@ impl Drop for Follower {
     }
 }
 
+/// Frames that are written together. They count as backlog until they are readable.
+#[derive(Default)]
+struct Batch {
+    frames: Vec<u8>,
+    charges: Vec<BacklogCharge>,
+}
+
+impl AsRef<[u8]> for Batch {
+    fn as_ref(&self) -> &[u8] {
+        &self.frames
+    }
+}
+
+/// The frames that have arrived before the `next` job of another kind.
+fn next_batch(queue: &Receiver<Job>, next: &mut Option<Job>) -> Option<Batch> {
+    let mut batch = Batch::default();
+    while batch.frames.len() < BATCH_BYTES {
+        match next.take().or_else(|| queue.try_recv().ok()) {
+            Some(Job::Receive(frames, charge)) => {
+                batch.charges.push(charge);
+                if batch.frames.is_empty() {
+                    batch.frames = frames;
+                } else {
+                    batch.frames.extend_from_slice(&frames);
+                }
+            }
+            other => {
+                *next = other;
+                break;
+            }
+        }
+    }
+    (!batch.frames.is_empty()).then_some(batch)
+}
+
 fn work(engine: &Engine, shared: &Shared, queue: &Receiver<Job>) {
     while let Ok(job) = queue.recv() {
-        let (mut frames, mut next) = (Vec::new(), Some(job));
-        let mut charges = Vec::new();
-        // Frames that arrived while the disk was busy are written in one batch.
-        while let Some(Job::Receive(more, charge)) = next {
-            charges.push(charge);
-            if frames.is_empty() {
-                frames = more;
-            } else {
-                frames.extend_from_slice(&more);
-            }
-            next = if frames.len() < BATCH_BYTES { queue.try_recv().ok() } else { None };
-        }
-        let outcome = if frames.is_empty() { Ok(()) } else { receive(engine, &frames) };
+        let mut next = Some(job);
+        let outcome = receive(engine, || next_batch(queue, &mut next));
         let outcome = outcome.and_then(|()| match next {
             Some(Job::Lead(term)) => {
                 let begun = engine.lead(term);
@@ -187,14 +211,16 @@ fn work(engine: &Engine, shared: &Shared, queue: &Receiver<Job>) {
 }
 
 /// Blocks while the disk is full. The node still votes, and the others continue without it.
-fn receive(engine: &Engine, mut frames: &[u8]) -> Result<(), ReceiveError> {
+fn receive(engine: &Engine, mut more: impl FnMut() -> Option<Batch>) -> Result<(), ReceiveError> {
+    let Some(mut batch) = more() else { return Ok(()) };
     loop {
-        match engine.receive(frames) {
-            Err(ReceiveError::Full { taken }) => {
-                frames = &frames[taken..];
+        match engine.receive_batches(batch, &mut more) {
+            Err((ReceiveError::Full { taken }, refused)) => {
+                batch = refused;
+                batch.frames.drain(..taken);
                 std::thread::sleep(FULL_RETRY_INTERVAL);
             }
-            outcome => return outcome,
+            outcome => return outcome.map_err(|(error, _)| error),
         }
     }
 }

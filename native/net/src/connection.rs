@@ -9,6 +9,7 @@ use ferric_server::clients::Client;
 use ferric_server::{MailEvent, Next, PinnedReply, Server, Session};
 
 use crate::byte_queue::ByteQueue;
+use crate::held::HeldReplies;
 use crate::inbox::{Address, ConnectionKey, LoopEvent};
 use crate::stream::Stream;
 
@@ -19,7 +20,7 @@ pub(crate) enum State {
     Open,
     /// The session has more to do, after other clients have had their turn.
     Runnable,
-    /// The replies wait until the log is durable.
+    /// Replies wait until the log is durable. See [`Connection::can_run_ahead`].
     Held,
     /// A worker is running the command.
     OnWorker,
@@ -48,7 +49,7 @@ pub(crate) struct Connection {
     /// The next step, after the held replies have been released.
     pub next: Next,
     /// Replies that wait until the log is durable.
-    pub held: Vec<u8>,
+    pub held: HeldReplies,
     /// Replies that wait until the client reads.
     pub output: ByteQueue,
     /// Input that was read while commands could not be executed.
@@ -86,7 +87,7 @@ impl Connection {
             client: Arc::clone(session.client()),
             state: State::Open,
             next: Next::Read,
-            held: Vec::new(),
+            held: HeldReplies::default(),
             output: ByteQueue::default(),
             backlog: ByteQueue::default(),
             executed: 0,
@@ -134,6 +135,20 @@ impl Connection {
         self.state == State::Open && !is_busy && self.backlog.is_empty()
     }
 
+    /// Whether the client has further commands that can be executed while its replies are held.
+    /// Everything else, such as a blocking command or a hang-up, waits for those replies.
+    pub(crate) fn can_run_ahead(&self, server: &Server) -> bool {
+        let has_commands = match self.next {
+            Next::Again => true,
+            Next::Read => self.stream.readable || !self.backlog.is_empty(),
+            _ => false,
+        };
+        has_commands
+            && self.held.has_room()
+            && !(self.ending || self.stream.hung_up || self.has_output())
+            && self.session.as_ref().is_some_and(|session| server.may_run_ahead(session))
+    }
+
     pub(crate) fn is_authenticated(&self) -> bool {
         self.session.as_ref().is_some_and(Session::is_authenticated)
     }
@@ -179,7 +194,7 @@ impl Connection {
         let (head, tail) = replies.split_at(pinned.at);
         let mut parts = [head, pinned.value.bytes(), tail].map(IoSlice::new);
         let mut unsent = &mut parts[..];
-        if is_due && self.output.is_empty() {
+        if is_due && self.output.is_empty() && self.held.is_empty() {
             self.stream.write_parts(&mut unsent);
         }
         let len = unsent.iter().map(|part| part.len()).sum();

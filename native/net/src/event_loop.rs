@@ -327,6 +327,7 @@ impl EventLoop {
         let mut replies = std::mem::take(&mut self.replies);
         (connection.mail, connection.woken, connection.deadlock_at) = (false, false, None);
         connection.executed += bytes.len();
+        session.set_runs_ahead(!connection.held.is_empty());
         let executed = unless_panicked(|| server.execute_pinning(session, bytes, &mut replies));
         let progress = executed.map(|(progress, pinned)| {
             if let Some(pinned) = pinned {

@@ -10,6 +10,7 @@ mod byte_queue;
 pub mod client_tls;
 mod connection;
 mod event_loop;
+mod held;
 mod inbox;
 mod links;
 mod listener;

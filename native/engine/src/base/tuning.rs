@@ -6,16 +6,16 @@
 pub struct Tuning {
     /// The length with which a small store's segment file begins: a power of two, at least 16 KiB.
     pub initial_file_bytes: u64,
-    /// Zeros are written this far ahead in such a file: a multiple of 4 KiB.
+    /// Zeros are written ahead of the log in steps of this length: a multiple of 4 KiB.
     pub fill_bytes: u64,
-    /// They are written once so many small frames in a row have lacked them.
+    /// They are written only after so many frames.
     pub frames_before_fill: u32,
     /// A store whose log has not grown for this long is idle.
     pub idle_ms: u64,
     /// An idle store seals its open segment early only if that has this much garbage.
     pub early_seal_garbage_bytes: u64,
-    /// Minimum time between two segments that are sealed early. Each costs a new file, which may
-    /// be filled with zeros.
+    /// Minimum time between two segments that are sealed early. Each costs a new file, and the
+    /// rest of its addresses.
     pub early_seal_interval_ms: u64,
     /// After this long without a write, compaction takes the garbage that it has spared.
     pub sparing_ms: u64,

@@ -402,6 +402,8 @@ impl Backup {
     fn copy(&mut self, copy: &Copy) -> Result<(), String> {
         let failed = |error: std::io::Error| format!("{}: {error}", copy.to.display());
         let to = self.files.open(&copy.to, OpenMode::Create).map_err(failed)?;
+        // Someone waits for a backup, and it may be on another disk.
+        let to = self.core.log.paced(to, true);
         self.names.push(copy.to.clone());
         let mut buffer = vec![0; COPY_BUFFER_BYTES.min(copy.bytes) as usize];
         let mut at = 0;

@@ -1,11 +1,10 @@
 //! The names of the files that several layers use in a store's directory.
 
-/// A zero-filled file that waits to become the next segment.
+/// Zero-filled files that releases up to 0.3.0 prepared for the next segment.
 pub(crate) const SPARE: &str = "spare";
-
-/// Temporary names of files that are being created.
 pub(crate) const UNFINISHED: &str = "spare.new";
 
+/// Temporary names of files that are being created.
 pub(crate) const NEW_SEGMENT: &str = "segment.new";
 
 pub(crate) const NEW_MERGED: &str = "merged.new";

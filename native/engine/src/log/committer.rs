@@ -11,8 +11,10 @@ use ferric_runtime::sync::Mutex;
 use ferric_runtime::{thread, time};
 
 use super::files::Source;
+use super::pipeline::Delegation;
 use super::tail::SealedFrame;
 use super::wakeup::SyncDelay;
+use super::writer::{Mode, Run, Writer};
 use super::{Files, Log, Mark, Memory};
 use crate::base::clock::Clock;
 use crate::base::io::{File, Submission, is_full, lacks_descriptors};
@@ -35,14 +37,18 @@ pub(crate) struct Committer {
     pub files: Arc<Files>,
     pub manifest: Manifest,
     pub clock: Arc<dyn Clock>,
-    /// Frames taken from the log that are not on disk, for lack of space or of a descriptor for
-    /// their file.
+    /// Frames taken from the log that are not on disk: they are in flight, or lack space or a
+    /// descriptor for their file.
     pub waiting: VecDeque<SealedFrame>,
     /// File of the segment that is written to, if it exists yet.
     pub current: Option<(u64, Arc<dyn File>)>,
     /// Number of the last frame written.
     pub number: u64,
     pub term: Term,
+    /// The last frame that replication has been told of. A retried frame is not reported again.
+    pub reported: u64,
+    pub writer: Writer,
+    pub delegation: Delegation,
 }
 
 /// Runs until the log is stopped; leaves everything durable then, unless the log has failed.
@@ -59,11 +65,15 @@ pub(crate) fn run(shared: &Mutex<Committer>) {
         log.has_unwritten_frames.store(false, Ordering::SeqCst);
         committer.commit_or_fail(Submission::Queued);
         last_sync = time::now();
+        let has_failed = log.failure().is_some();
         if stopping {
             committer.end();
+        } else if has_failed {
+            // No write may land after the directory has been released.
+            committer.writer.close();
         }
         drop(committer);
-        if log.failure().is_some() {
+        if has_failed {
             return log.wait_for_stop();
         }
         if stopping {
@@ -80,7 +90,7 @@ pub(crate) fn sync_here(shared: &Mutex<Committer>) -> bool {
     if !committer.waiting.is_empty() || committer.log.handover.is_stopping() {
         return false;
     }
-    if committer.log.is_shared() && committer.log.pacing.holds() {
+    if committer.should_delegate() || committer.log.is_shared() && committer.log.pacing.holds() {
         committer.log.kick_now();
         return false;
     }
@@ -126,7 +136,7 @@ pub(super) struct Durable {
 
 impl Durable {
     /// The position before a frame.
-    fn before(frame: &SealedFrame) -> Durable {
+    pub(super) fn before(frame: &SealedFrame) -> Durable {
         Durable { position: frame.start, previous_end: frame.previous_end }
     }
 
@@ -137,7 +147,12 @@ impl Durable {
 }
 
 impl Log {
-    fn has_work(&self) -> bool {
+    /// The address at which a frame's segment ends.
+    pub(super) fn limit_of(&self, frame: &SealedFrame) -> u64 {
+        self.segments.start(frame.segment + u64::from(frame.span))
+    }
+
+    pub(super) fn has_work(&self) -> bool {
         let tail = self.lock_tail();
         let is_due = tail.has_records() || !tail.sealed.is_empty() || tail.wants_opening;
         is_due || self.has_unwritten_frames.load(Ordering::SeqCst)
@@ -166,16 +181,13 @@ impl Log {
         }
     }
 
-    /// Takes all ready frames, including the open one. Also returns the opening frame that is
-    /// to be tried after them.
-    fn take_frames(&self) -> (Vec<SealedFrame>, Option<SealedFrame>) {
+    /// Takes all ready frames, including the open one.
+    pub(super) fn take_frames(&self) -> Vec<SealedFrame> {
         let mut tail = self.hold();
         tail.end_frame();
         // An opening frame is queued although it was being written, if a write followed meanwhile.
         let is_due = |frame: &SealedFrame| !frame.is_empty() || frame.start >= self.durable();
         let frames = tail.sealed.drain(..).filter(is_due).collect();
-        let is_wanted = std::mem::take(&mut tail.wants_opening);
-        let opening = tail.opening.filter(|_| is_wanted);
         let position = tail.frame_start;
         drop(tail);
         // Without the lock: copying a large value takes long.
@@ -183,7 +195,7 @@ impl Log {
             self.reservation.wait_for_writers(position);
         }
         self.submitted.store(position, Ordering::Release);
-        (frames, opening)
+        frames
     }
 }
 
@@ -208,66 +220,8 @@ impl Committer {
             let outcome = self.close().and_then(|()| self.all_written());
             self.fail_unless(outcome);
         }
+        self.writer.close();
         self.current = None;
-    }
-
-    pub(super) fn commit_all(&mut self, submission: Submission) -> Result<()> {
-        let (frames, opening) = self.log.take_frames();
-        self.waiting.extend(frames);
-        let submission = if self.waiting.len() == 1 { submission } else { Submission::Queued };
-        while let Some(sealed) = self.waiting.front().copied() {
-            if let Err(error) = self.commit(&sealed, submission) {
-                return self.wait_or_fail(&sealed, error);
-            }
-            self.waiting.pop_front();
-        }
-        let Some(opening) = opening else { return Ok(()) };
-        if broken!("the durable position enters a segment without a file") {
-            self.publish(Durable::before(&opening), self.number + 1);
-        }
-        self.try_opening(&opening)
-    }
-
-    /// Writes a frame and publishes its end.
-    pub(super) fn commit(&mut self, sealed: &SealedFrame, submission: Submission) -> Result<()> {
-        if self.log.is_shared() {
-            self.log.pacing.sealed(sealed.end);
-        }
-        let file = self.file_of(sealed)?;
-        if sealed.is_empty() && broken!("no opening frame") {
-            self.publish(Durable::before(sealed), self.number + 1);
-            return Ok(());
-        }
-        let base = self.log.segments.start(sealed.segment);
-        self.files.fill_ahead(&*file, sealed.start - base..sealed.end - base)?;
-        let (len, records) = self.write_frame(&*file, sealed, FrameKind::Records, submission)?;
-        if self.log.admission.is_stuck() {
-            self.log.admission.set_stuck(false);
-        }
-        if self.log.is_shared() {
-            self.log.pacing.written(sealed.end);
-        }
-        self.log.count_frame(len, records, sealed.end - sealed.start - frame::HEADER);
-        // Not up to the next frame: that may be in a segment without a file, and then recovery or
-        // another store may continue in this one.
-        self.publish(Durable::behind(sealed), self.number + 1);
-        Ok(())
-    }
-
-    /// Returns the error of a frame, unless the frame can wait for space, or for a descriptor for
-    /// its segment's file. A frame that did not fit is rewritten whole, and everything before it is
-    /// durable. So it does not matter which of its bytes reached the disk, or which the kernel
-    /// considers written.
-    fn wait_or_fail(&self, sealed: &SealedFrame, error: Error) -> Result<()> {
-        if !is_full(&error) {
-            return if lacks_descriptors(&error) { Ok(()) } else { Err(error) };
-        }
-        self.files.note_refusal(&error, sealed.end - sealed.start);
-        self.log.admission.set_stuck(true);
-        // A copy-on-write file system may need new blocks for a file that has its space. If the
-        // file cannot be removed, the next try fails like this one.
-        drop(self.files.shrink_reserve(1));
-        Ok(())
     }
 
     /// Writes the remaining frames at shutdown. Does not wait for space, and only briefly for a
@@ -294,15 +248,27 @@ impl Committer {
         self.log.written_here(mark, self.clock.now_ms());
     }
 
-    /// Writes a frame durably; returns its length on disk, and how many records it has.
-    pub(super) fn write_frame(
+    /// Writes a frame durably while no other is in flight.
+    pub(super) fn write_frame(&mut self, sealed: &SealedFrame, kind: FrameKind) -> Result<()> {
+        self.start_frame(sealed, kind, Mode::Blocking(Submission::Queued))?;
+        while let Some(run) = self.writer.finish(None)? {
+            self.number = run.last.number;
+            self.term = run.last.term();
+        }
+        Ok(())
+    }
+
+    /// Completes a frame in memory, and gives it to the writer.
+    pub(super) fn start_frame(
         &mut self,
-        file: &dyn File,
         sealed: &SealedFrame,
         kind: FrameKind,
-        submission: Submission,
-    ) -> Result<(u64, u32)> {
-        if !self.log.check_next_frame(sealed, self.number + 1) {
+        mode: Mode,
+    ) -> Result<()> {
+        let file = self.file_of(sealed)?;
+        let previous = self.writer.runs().next_back().map(|run| run.last);
+        let number = previous.map_or(self.number, |frame| frame.number) + 1;
+        if !self.log.check_next_frame(sealed, number, previous.as_ref()) {
             return Err(Error::other("the frame does not continue the log"));
         }
         let before = self.term.number;
@@ -324,13 +290,12 @@ impl Committer {
         let segment_start = self.log.segments.start(sealed.segment);
         let offset = sealed.start - segment_start;
         let len = align_up(sealed.end - sealed.start, BLOCK);
-        self.number += 1;
         let header = Frame {
             log_id: self.files.log_id,
             address: sealed.start,
             durable_before: self.log.durable(),
             len: sealed.end - sealed.start,
-            number: self.number,
+            number,
             records: 0,
             body,
             term,
@@ -339,20 +304,23 @@ impl Committer {
         // SAFETY: the frame lies within the segment's buffer, which `memory` keeps alive. It is
         // sealed, so only this thread writes to it, and readers of its records do not touch the
         // checksums, the frame header and the padding that are written here.
-        let (records, bytes) = unsafe {
+        let records = unsafe {
             let start = buffer.base().add(offset as usize);
             // A reused buffer has old data there, which may have been deleted.
             start.add(header.len as usize).write_bytes(0, (len - header.len) as usize);
-            (finish_frame(start, header), std::slice::from_raw_parts(start, len as usize))
+            finish_frame(start, header)
         };
-        self.log.notify_frame(&header);
-        if broken!("a frame is acknowledged before it is written") && kind == FrameKind::Records {
-            self.publish(Durable::behind(sealed), self.number + 1);
+        if number > self.reported {
+            self.reported = number;
+            self.log.notify_frame(&header);
         }
-        // A retried frame keeps its number.
-        write_frames(file, bytes, offset, submission).inspect_err(|_| self.number -= 1)?;
-        self.term = header.term();
-        Ok((len, records))
+        if broken!("a frame is acknowledged before it is written") && kind == FrameKind::Records {
+            self.publish(Durable::behind(sealed), number + 1);
+        }
+        let last = Frame { records, ..header };
+        let run = Run { file, segment: sealed.segment, start: sealed.start, last };
+        self.writer.start(run, self.log.limit_of(sealed), mode);
+        Ok(())
     }
 
     /// Raises the format if the cluster has been finalized, and returns the flags for the next
@@ -383,6 +351,7 @@ impl Committer {
         {
             return Ok(Arc::clone(file));
         }
+        self.writer.settle();
         // Followers cannot refuse frames, so the nodes of a cluster take their space in advance.
         let may_grow = !self.log.is_shared();
         let (file, source) = self.files.create_segment(
@@ -421,26 +390,14 @@ impl Committer {
             Err(WriteError::Full) => return Ok(()),
             last => last.map_err(std::io::Error::other)?,
         };
-        let file = self.file_of(&last);
-        match file
-            .and_then(|file| self.write_frame(&*file, &last, FrameKind::Close, Submission::Queued))
-        {
-            Ok(_) => self.publish(Durable::before(&last), self.number),
+        match self.write_frame(&last, FrameKind::Close) {
+            Ok(()) => self.publish(Durable::before(&last), self.number),
             // As above.
             Err(error) if is_full(&error) || lacks_descriptors(&error) => {}
             Err(error) => return Err(error),
         }
         Ok(())
     }
-}
-
-/// [`File::write_frames`] with its deliberate faults.
-fn write_frames(file: &dyn File, bytes: &[u8], offset: u64, submission: Submission) -> Result<()> {
-    if broken!("a frame is not synced") {
-        return file.write_all_at(bytes, offset);
-    }
-    let written = file.write_frames(bytes, offset, submission);
-    if broken!("the log continues after a failure") { Ok(()) } else { written }
 }
 
 /// Fills in the checksums of a frame's records and its header; returns how many records there are.

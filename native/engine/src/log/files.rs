@@ -3,16 +3,14 @@
 use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::{thread, time};
-use memmap2::MmapMut;
 
 use crate::Lsn;
-use crate::base::io::{File, Io, OpenFiles, OpenMode, is_full, write_in_chunks};
-use crate::base::platform::{Os, Platform};
+use crate::base::io::{File, Io, OpenFiles, OpenMode, is_full};
 use crate::base::probe::broken;
 use crate::base::tuning::Tuning;
 use crate::format::address::{MERGED, Region, position, region};
@@ -27,20 +25,11 @@ use crate::format::version::{Format, write_manifest};
 use crate::log::growth::Growth;
 use crate::log::remote_file::RemoteStorage;
 
-/// Bytes of the spare file that are written per call.
-const SPARE_CHUNK_BYTES: u64 = 4 << 20;
-
 /// On a file system mounted with `discard`, removing a file keeps the disk busy for a long time. A
 /// pause after such a removal leaves the disk to the log: a new segment or an election takes
 /// several syncs in a row, and each would otherwise wait for another removal.
 const SLOW_REMOVAL: Duration = Duration::from_millis(5);
 const AFTER_SLOW_REMOVAL: Duration = Duration::from_millis(40);
-
-/// The state of the name `SPARE`: no file, a file that may be taken, or one that was taken and not
-/// yet renamed. The next spare may get the name only when no file has it.
-const NONE: u8 = 0;
-const READY: u8 = 1;
-const TAKEN: u8 = 2;
 
 /// Name of a segment's file.
 pub(crate) fn segment_path(dir: &Path, id: u64) -> PathBuf {
@@ -92,8 +81,6 @@ pub(crate) struct Files {
     pub cloud: Option<Arc<dyn RemoteStorage>>,
     /// Segments that are not written to any more.
     open: Arc<OpenFiles>,
-    spare: AtomicU8,
-    unfinished: Mutex<Option<Unfinished>>,
     /// The address up to which new segments of the log have taken their space. Locked while one
     /// does, so that a measurement sees either both the file and this, or neither.
     pub allocated_end: Mutex<u64>,
@@ -110,18 +97,8 @@ pub(crate) struct Files {
     pub merged_bytes: AtomicU64,
 }
 
-/// A spare file that is being filled with zeros.
-struct Unfinished {
-    file: Arc<dyn File>,
-    /// Bytes written and synced.
-    filled: u64,
-    /// One chunk of zeros, aligned so that it can bypass the page cache.
-    zeros: MmapMut,
-}
-
 impl Files {
     pub(crate) fn new(io: Arc<dyn Io>, dir: PathBuf, log_id: u64, shift: u32) -> Files {
-        let (spare, unfinished) = (AtomicU8::new(NONE), Mutex::default());
         let open = OpenFiles::new(Arc::clone(&io));
         Files {
             io,
@@ -131,8 +108,6 @@ impl Files {
             tuning: Tuning::default(),
             cloud: None,
             open,
-            spare,
-            unfinished,
             allocated_end: Mutex::default(),
             growth: Growth::default(),
             reserve: Mutex::default(),
@@ -193,92 +168,9 @@ impl Files {
             .try_for_each(|name| self.remove_if_there(&self.dir.join(name)))
     }
 
-    /// Writes one chunk of the spare file, unless a spare exists. Called periodically, ahead of
-    /// need. Syncs of the log then wait for at most one chunk. Returns false while there is more to
-    /// do.
-    pub(crate) fn prepare_spare(&self) -> Result<bool> {
-        let Some(mut unfinished) = self.unfinished.try_lock() else { return Ok(true) };
-        if self.spare.load(Ordering::Acquire) != NONE {
-            return Ok(true);
-        }
-        let path = self.dir.join(UNFINISHED);
-        let outcome = self.fill_chunk(&path, &mut unfinished);
-        if outcome.is_err() {
-            // A full disk needs the space for writes. The first error is the more useful one to
-            // return.
-            *unfinished = None;
-            drop(self.io.remove(&path));
-        }
-        if let Err(error) = &outcome {
-            // So that writes are refused before they run out of space.
-            self.note_refusal(error, 1 << self.shift);
-        }
-        outcome
-    }
-
-    /// Adds a chunk to the unfinished file, and makes it the spare when it is complete.
-    fn fill_chunk(&self, path: &Path, unfinished: &mut Option<Unfinished>) -> Result<bool> {
-        let size = 1u64 << self.shift;
-        let file = match unfinished.take() {
-            Some(unfinished) => unfinished,
-            None => {
-                self.remove_if_there(path)?;
-                let zeros = MmapMut::map_anon(size.min(SPARE_CHUNK_BYTES) as usize)?;
-                // A device writes a few huge pages much faster than many small ones. This is only a
-                // hint.
-                Os::prefer_huge_pages(&zeros);
-                let file = self.open(path, OpenMode::Create)?;
-                // Until a file is known to be clean, its writes go through the page cache. The first
-                // chunk would stay there, and be dirtied again as a whole with the segment's header.
-                file.sync_data()?;
-                Unfinished { file, filled: 0, zeros }
-            }
-        };
-        let chunk = (size - file.filled).min(SPARE_CHUNK_BYTES);
-        write_in_chunks(&*file.file, &file.zeros[..chunk as usize], file.filled)?;
-        let filled = file.filled + chunk;
-        if filled < size {
-            *unfinished = Some(Unfinished { filled, ..file });
-            return Ok(false);
-        }
-        self.io.rename(path, &self.dir.join(SPARE))?;
-        self.spare.store(READY, Ordering::Release);
-        Ok(true)
-    }
-
-    /// Takes the spare file, if there is one. It keeps its name until the caller renames it and
-    /// resets the state.
-    fn take_spare(&self) -> bool {
-        let taken =
-            if broken!("a spare file is replaced while it is taken") { NONE } else { TAKEN };
-        self.spare.compare_exchange(READY, taken, Ordering::AcqRel, Ordering::Relaxed).is_ok()
-    }
-
-    pub(crate) fn has_spare(&self) -> bool {
-        self.spare.load(Ordering::Acquire) == READY
-    }
-
-    /// Bytes of the reserve and spare files, which hold space but no data.
+    /// Bytes of the reserve files, which hold space but no data.
     pub(crate) fn held_bytes(&self) -> u64 {
-        (self.reserve_files() + u64::from(self.has_spare())) << self.shift
-    }
-
-    /// Removes the spare file to free its space; false if there is none.
-    pub(crate) fn discard_spare(&self) -> bool {
-        if !self.take_spare() {
-            return false;
-        }
-        let removed = self.remove_if_there(&self.dir.join(SPARE));
-        self.spare.store(NONE, Ordering::Release);
-        removed.and_then(|()| self.sync_dir(&self.dir)).is_ok()
-    }
-
-    /// Removes a spare file that is only partly made.
-    pub(crate) fn abandon_spare(&self) {
-        if self.unfinished.lock().take().is_some() {
-            // If it stays, the next spare file replaces it.
-            drop(self.io.remove(&self.dir.join(UNFINISHED)));
-        }
+        self.reserve_files() << self.shift
     }
 
     /// Creates a file and reserves its space. If it does not fit, it is removed.
@@ -356,12 +248,8 @@ impl Files {
         let mut allocated_end = self.allocated_end.lock();
         let whole = u64::from(span) << self.shift;
         let mut len = if may_grow { self.initial_len(span, previous_end) } else { whole };
-        let spare = span == 1 && self.take_spare();
-        let from = self.dir.join(if spare { SPARE } else { NEW_SEGMENT });
-        let (file, source) = if spare {
-            let opened = self.open(&from, OpenMode::Write);
-            (opened.inspect_err(|_| self.spare.store(READY, Ordering::Release))?, Source::FreeSpace)
-        } else if len < whole {
+        let from = self.dir.join(NEW_SEGMENT);
+        let (file, source) = if len < whole {
             match self.allocate(&from, len) {
                 Err(error) if is_full(&error) && self.reserve_files() > 0 => {
                     len = whole;
@@ -372,7 +260,7 @@ impl Files {
         } else {
             self.allocate_segment(&from, span)?
         };
-        self.growth.begin(if spare { whole } else { len }, whole);
+        self.growth.begin(len, whole);
         *allocated_end = (id + u64::from(span)) << self.shift;
         drop(allocated_end);
         let (log_id, shift, region) = (self.log_id, self.shift, Region::Log);
@@ -384,14 +272,8 @@ impl Files {
         };
         write(&*file, &header.encode(), 0).inspect_err(|_| {
             *self.allocated_end.lock() = id << self.shift;
-            if spare {
-                self.spare.store(READY, Ordering::Release);
-            }
         })?;
         self.io.rename(&from, &segment_path(&self.dir, id))?;
-        if spare {
-            self.spare.store(NONE, Ordering::Release);
-        }
         if !broken!("a segment's name is not synced") {
             self.sync_dir(&self.dir)?;
         }
@@ -516,35 +398,6 @@ pub(crate) fn read_list(files: &Files) -> Result<Option<SegmentsFile>> {
 mod tests {
     use super::*;
     use crate::base::io::sim::SimIo;
-
-    #[test]
-    fn a_spare_file_that_is_being_taken_is_not_replaced() {
-        let (io, dir) = (SimIo::new(), Path::new("/d"));
-        io.create_dir(dir).unwrap();
-        let files = Arc::new(Files::new(Arc::new(io.clone()), dir.into(), 7, 16));
-        files.prepare_spare().unwrap();
-        // The background thread runs before each step of the committer.
-        let background = Arc::clone(&files);
-        io.on_call(Box::new(move |_, _| assert!(background.prepare_spare().unwrap())));
-        for id in 0..3 {
-            files.create_segment(id, 1, 0, false).unwrap();
-            let file = io.open(&segment_path(dir, id), OpenMode::Read).unwrap();
-            let header = file.map(4096).unwrap();
-            assert_eq!(SegmentHeader::decode(&header).map(|header| header.id), Ok(id));
-        }
-        io.on_call(Box::new(|_, _| {}));
-    }
-
-    #[test]
-    fn spare_that_does_not_fit_takes_no_space() {
-        let (io, dir) = (SimIo::new(), Path::new("/d"));
-        io.create_dir(dir).unwrap();
-        io.disk_full_after(50_000);
-        let files = Files::new(Arc::new(io.clone()), dir.into(), 7, 16);
-        assert!(files.prepare_spare().is_err());
-        io.sync_dir(dir).unwrap();
-        assert_eq!(io.free_space(dir).unwrap(), 50_000);
-    }
 
     #[test]
     fn a_new_segment_leaves_the_free_space_to_a_round_that_needs_it() {

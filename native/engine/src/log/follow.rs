@@ -1,17 +1,17 @@
 //! Writes the leader's frames on a follower, at the same addresses.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::committer::{Committer, Durable, FrameKind};
 use super::tail::SealedFrame;
+use super::writer::{Mode, Run};
 use super::{Buffer, Log, Mark, Memory, Tier, numbering};
-use crate::base::io::{File, Submission, is_full, lacks_descriptors};
+use crate::base::io::{Submission, is_full, lacks_descriptors};
 use crate::format::error::ReceiveError;
 use crate::format::record::frame::{self, BLOCK, Frame};
 use crate::log::replication::FrameInfo;
 
-/// A frame of another store that is on this one's disk.
+/// A frame of another store that this one has accepted.
 pub(crate) struct Received {
     pub at: FrameInfo,
     pub records: u32,
@@ -23,13 +23,11 @@ pub(crate) struct Received {
     pub holds_expiry: bool,
 }
 
-/// Consecutive frames of one segment, in memory, that are written together.
-struct Run {
-    file: Arc<dyn File>,
-    segment: u64,
-    from: u64,
-    to: u64,
-    submission: Submission,
+/// A run that may still take further frames.
+struct OpenRun {
+    run: Run,
+    /// Where its segment ends.
+    limit: u64,
 }
 
 /// The error for a frame whose file could not be created.
@@ -105,14 +103,15 @@ impl Log {
 }
 
 impl Committer {
-    /// Appends the leader's frames. Returns those that are on disk, and the error that stopped the
-    /// rest.
+    /// Starts to write the leader's frames. Returns those that were accepted, and the error that
+    /// stopped the rest. They are on disk after [`Committer::finish_received`].
     pub(crate) fn receive(&mut self, bytes: &[u8]) -> (Vec<Received>, Result<(), ReceiveError>) {
         if !self.log.follows() || self.log.failure().is_some() || self.log.is_stopping() {
             return (Vec::new(), Err(ReceiveError::NotFollowing));
         }
         // Several frames are written at a time, so a crash may lose one in the middle.
-        let durable_before = self.log.written();
+        let oldest = self.writer.runs().next().map(|run| run.start);
+        let durable_before = oldest.unwrap_or_else(|| self.log.written());
         let (mut rest, mut received, mut run) = (bytes, Vec::new(), None);
         let mut outcome = Ok(());
         while !rest.is_empty() && outcome.is_ok() {
@@ -124,14 +123,35 @@ impl Committer {
                 Err(error) => outcome = Err(error),
             }
         }
-        let written = self.write_run(&mut run);
-        if self.log.failure().is_some() {
-            return (Vec::new(), written.and(Err(ReceiveError::NotFollowing)));
-        }
-        if let Some(last) = received.last() {
-            self.log.notify_written(&last.at);
-        }
+        self.start_run(run);
         (received, outcome)
+    }
+
+    /// Whether the received frames up to `number` are on disk. Waits for them, but only briefly if
+    /// the caller `polls` for further frames.
+    ///
+    /// # Errors
+    /// The log has failed, or fails now.
+    pub(crate) fn finish_received(
+        &mut self,
+        number: u64,
+        polls: bool,
+    ) -> Result<bool, ReceiveError> {
+        while self.log.failure().is_none() {
+            if self.writer.runs().next().is_none_or(|run| run.last.number > number) {
+                return Ok(true);
+            }
+            match self.writer.finish(polls.then(|| self.writer.poll_interval())) {
+                Ok(Some(run)) => {
+                    self.log.count_frame(run.last.end() - run.start, 0, 0);
+                    self.log.notify_written(&FrameInfo::of(&run.last));
+                }
+                Ok(None) => return Ok(false),
+                Err(error) => self.fail_unless(Err(error)),
+            }
+        }
+        self.writer.settle();
+        Err(ReceiveError::NotFollowing)
     }
 
     /// Copies the first frame in `bytes` to its place in memory.
@@ -139,7 +159,7 @@ impl Committer {
         &mut self,
         bytes: &[u8],
         durable_before: u64,
-        run: &mut Option<Run>,
+        run: &mut Option<OpenRun>,
     ) -> Result<Received, ReceiveError> {
         let invalid = |what: &str| ReceiveError::Invalid(what.into());
         let address = Frame::address_in(bytes).ok_or_else(|| invalid("it is truncated"))?;
@@ -153,22 +173,17 @@ impl Committer {
         let sequence = records.map(|(_, record)| record.header.sequence).max().unwrap_or(0);
         self.raise_format(frame.format()).map_err(not_stored)?;
         let place = self.log.locate_frame(&frame)?;
-        if run.as_ref().is_some_and(|run| run.segment != place.segment) {
+        if self.current.as_ref().is_some_and(|(segment, _)| *segment != place.segment) {
             // The next segment is made when this one is complete on disk.
-            self.write_run(run)?;
+            self.start_run(run.take());
+            self.finish_received(u64::MAX, false)?;
         }
         let file = self.file_of(&place).map_err(not_stored)?;
         let header = Frame { durable_before: frame.durable_before.min(durable_before), ..frame };
         self.copy(place.segment, &header, whole);
-        let submission = if run.is_none() { Submission::Inline } else { Submission::Queued };
-        let run = run.get_or_insert(Run {
-            file,
-            segment: place.segment,
-            from: frame.address,
-            to: frame.address,
-            submission,
-        });
-        (run.to, run.submission) = (frame.end(), submission);
+        let start = run.as_ref().map_or(frame.address, |open| open.run.start);
+        let longer = Run { file, segment: place.segment, start, last: header };
+        *run = Some(OpenRun { run: longer, limit: self.log.limit_of(&place) });
         self.log.pass(&frame, sequence);
         (self.number, self.term) = (frame.number, frame.term());
         let mark = Mark::behind(&frame, place.previous_end);
@@ -198,22 +213,14 @@ impl Committer {
         }
     }
 
-    /// Writes the copied frames. An error fails the log.
-    fn write_run(&self, run: &mut Option<Run>) -> Result<(), ReceiveError> {
-        let Some(Run { file, segment, from, to, submission }) = run.take() else { return Ok(()) };
-        let memory = self.log.segments.memory(segment);
-        let Some(Memory::Buffer(buffer)) = memory.as_deref() else { return Ok(()) };
-        let offset = from - self.log.segments.start(segment);
-        // SAFETY: the frames lie within the buffer, which `memory` keeps alive, and are no longer
-        // written.
-        let bytes = unsafe {
-            std::slice::from_raw_parts(buffer.base().add(offset as usize), (to - from) as usize)
+    fn start_run(&mut self, open: Option<OpenRun>) {
+        let Some(OpenRun { run, limit }) = open else { return };
+        let mode = match run.start == run.last.address {
+            _ if self.depth() > 1 => Mode::Overlapping,
+            true => Mode::Blocking(Submission::Inline),
+            false => Mode::Blocking(Submission::Queued),
         };
-        let written = file.write_frames(bytes, offset, submission);
-        let is_written = written.is_ok();
-        self.fail_unless(written);
-        self.log.count_frame(to - from, 0, 0);
-        if is_written { Ok(()) } else { Err(ReceiveError::NotFollowing) }
+        self.writer.start(run, limit, mode);
     }
 
     /// Writes the frame that begins a term, and accepts writes from then on.
@@ -229,8 +236,7 @@ impl Committer {
             return;
         }
         let outcome = self.log.empty_frame().map_err(std::io::Error::other).and_then(|place| {
-            let file = self.file_of(&place)?;
-            self.write_frame(&*file, &place, FrameKind::Begin(term), Submission::Queued)?;
+            self.write_frame(&place, FrameKind::Begin(term))?;
             self.publish(Durable::behind(&place), self.number + 1);
             Ok(())
         });

@@ -2,24 +2,15 @@
 //!
 //! The file is extended to stay at least twice as long as its frames, until it is as long as the
 //! segment. The disk budget counts the missing part as taken, as far as there is space for it.
-//!
-//! Such a file is only allocated, so the first write to each block also has to sync metadata. That
-//! would slow small frames by a third, so zeros are written ahead of them.
 
 use std::io::Result;
-use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-
-use ferric_runtime::sync::Mutex;
-use memmap2::MmapMut;
 
 use super::Files;
 use crate::base::io::{File, is_full};
-use crate::format::record::frame::BLOCK;
 
 /// After the disk had no space for a longer file, this much is logged before the next attempt.
 const RETRY_BYTES: u64 = 256 << 10;
-const MAX_SMALL_FRAME_BYTES: u64 = 32 << 10;
 
 /// What the open segment's file lacks. Only the holder of the committer changes it.
 #[derive(Default)]
@@ -30,16 +21,6 @@ pub(crate) struct Growth {
     due_at: AtomicU64,
     /// Set by maintenance while the store has little live data and is written slowly.
     is_dormant: AtomicBool,
-    /// `None` if the file has not begun short.
-    fill: Mutex<Option<Fill>>,
-}
-
-#[derive(Default)]
-struct Fill {
-    /// The offset up to which zeros have been written.
-    end: u64,
-    /// The small frames in a row that have ended beyond it.
-    frames: u32,
 }
 
 impl Growth {
@@ -57,13 +38,8 @@ impl Growth {
         self.is_dormant.load(Ordering::Relaxed)
     }
 
-    /// Notes that a segment of `segment_bytes` has been opened with a file of `file_bytes`.
+    /// Notes that a segment of `segment_bytes` has a file of `file_bytes`.
     pub(crate) fn begin(&self, file_bytes: u64, segment_bytes: u64) {
-        *self.fill.lock() = (file_bytes < segment_bytes).then(Fill::default);
-        self.set(file_bytes, segment_bytes);
-    }
-
-    fn set(&self, file_bytes: u64, segment_bytes: u64) {
         self.missing_bytes.store(segment_bytes.saturating_sub(file_bytes), Ordering::Relaxed);
         self.due_at.store(file_bytes / 2, Ordering::Relaxed);
     }
@@ -85,35 +61,6 @@ impl Files {
         }
     }
 
-    /// Whether segment files of `stored_bytes` are a small store's, which is dormant, or whose open
-    /// one is still short or not made yet.
-    pub(crate) fn is_small(&self, stored_bytes: u64) -> bool {
-        self.growth.is_dormant()
-            || self.growth.missing_bytes() > 0
-            || stored_bytes == 0 && self.tuning.initial_file_bytes < 1 << self.shift
-    }
-
-    /// Writes zeros behind the frame that is about to be written at these offsets, if that pays.
-    pub(super) fn fill_ahead(&self, file: &dyn File, frame: Range<u64>) -> Result<()> {
-        let mut fill = self.growth.fill.lock();
-        let Some(fill) = fill.as_mut().filter(|fill| frame.end > fill.end) else { return Ok(()) };
-        let is_small = frame.end - frame.start <= MAX_SMALL_FRAME_BYTES;
-        fill.frames =
-            if is_small { (fill.frames + 1).min(self.tuning.frames_before_fill) } else { 0 };
-        if fill.frames < self.tuning.frames_before_fill {
-            return Ok(());
-        }
-        let start = frame.end.next_multiple_of(BLOCK);
-        // Noted first, so that a frame that is retried on a full disk does not try again.
-        fill.end = start + self.tuning.fill_bytes;
-        let len = fill.end.min(file.len()?).saturating_sub(start);
-        if len == 0 || self.io.volume(&self.dir).is_ok_and(|volume| volume.copy_on_write) {
-            return Ok(());
-        }
-        // Mapped memory is aligned for direct I/O.
-        file.write_durable(&MmapMut::map_anon(len as usize)?, start)
-    }
-
     /// Extends the file of the open segment `id` if frames up to the offset `end` need that.
     /// Without space for it, each frame takes its own space when it is written.
     pub(super) fn grow_segment(&self, file: &dyn File, id: u64, span: u32, end: u64) -> Result<()> {
@@ -127,7 +74,7 @@ impl Files {
         let allocation = self.allocated_end.lock();
         let allocated = file.allocate(len);
         let file_bytes = file.len()?;
-        growth.set(file_bytes, segment_bytes);
+        growth.begin(file_bytes, segment_bytes);
         drop(allocation);
         match allocated.and_then(|()| file.sync_data()) {
             Ok(()) => self.record_newest_segment(id, file_bytes),

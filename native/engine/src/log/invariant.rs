@@ -1,9 +1,9 @@
 //! Checks of invariants that stay on in production.
 
-use super::Log;
 use super::tail::SealedFrame;
+use super::{Log, Mark};
 use crate::format::error::Failure;
-use crate::format::record::frame::BLOCK;
+use crate::format::record::frame::{BLOCK, Frame};
 
 impl Log {
     /// Returns `holds`. A violation fails the log as a failed sync does, so that the wrong state
@@ -17,12 +17,16 @@ impl Log {
     }
 
     /// Checks that a frame which is about to be written lies in its segment, overwrites no durable
-    /// frame, and will be found by recovery.
-    pub(super) fn check_next_frame(&self, frame: &SealedFrame, number: u64) -> bool {
-        let mark = self.mark();
+    /// frame, and will be found by recovery. `previous` is the last frame in flight.
+    pub(super) fn check_next_frame(
+        &self,
+        frame: &SealedFrame,
+        number: u64,
+        previous: Option<&Frame>,
+    ) -> bool {
+        let mark = previous.map_or_else(|| self.mark(), |it| Mark::behind(it, frame.previous_end));
         let first = self.segments.start(frame.segment) + BLOCK;
-        let limit = self.segments.start(frame.segment + u64::from(frame.span));
-        let is_inside = first <= frame.start && frame.end <= limit;
+        let is_inside = first <= frame.start && frame.end <= self.limit_of(frame);
         let is_later = frame.start >= mark.position && number >= mark.number;
         // In a cluster, uncommitted frames can lie in between.
         let is_next = self.is_shared()

@@ -6,11 +6,13 @@
 //! no writer waits for a timer.
 
 mod admission;
+mod background;
 mod barrier;
 mod buffer;
 mod committer;
 mod confirm;
 pub(crate) mod counters;
+mod device;
 pub(crate) mod expiry_hold;
 pub(crate) mod expiry_mark;
 mod extend;
@@ -21,6 +23,7 @@ mod growth;
 mod invariant;
 mod opening;
 mod pacing;
+mod pipeline;
 mod prefault;
 mod publish;
 mod recycling;
@@ -36,6 +39,8 @@ mod space;
 mod tail;
 mod waiters;
 mod wakeup;
+mod writer;
+mod zeros;
 
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -57,6 +62,7 @@ pub(crate) use buffer::Buffer;
 pub(crate) use committer::{Committer, run as run_committer, sync_here};
 use confirm::Confirmations;
 use counters::Counters;
+use device::Device;
 pub(crate) use extend::Extension;
 pub(crate) use files::{Files, Listing};
 #[cfg(test)]
@@ -77,6 +83,7 @@ pub(crate) use tail::Tail;
 pub use waiters::Waiter;
 use waiters::Waiters;
 use wakeup::Handover;
+pub(crate) use writer::Writer;
 
 use crate::Lsn;
 use crate::base::deferred_free::DeferredFree;
@@ -163,6 +170,7 @@ pub(crate) struct Log {
     pub expiry_holds: ExpiryHolds,
     pub admission: Admission,
     pub runway: Runway,
+    pub device: Device,
     pub buffers: Arc<BufferPool>,
     pub format: FormatGate,
     /// Another thread has left the committer frames that it could not write.
@@ -268,6 +276,7 @@ impl Log {
             is_paused: AtomicBool::new(false),
             admission: Admission::new(settings.maintenance, settings.space_timeout),
             runway: Runway::new(),
+            device: Device::default(),
             buffers: Arc::default(),
             format: FormatGate::default(),
             has_unwritten_frames: AtomicBool::new(false),

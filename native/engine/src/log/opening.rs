@@ -38,6 +38,13 @@ impl Log {
         }
     }
 
+    /// The opening frame that has been requested, once all frames before it have been taken.
+    pub(super) fn take_opening(&self) -> Option<SealedFrame> {
+        let mut tail = self.tail.lock();
+        let is_due = tail.sealed.is_empty() && std::mem::take(&mut tail.wants_opening);
+        tail.opening.filter(|_| is_due)
+    }
+
     /// Starts a new segment if `number` is still the open one, so that `number` can be compacted.
     /// False if that is not possible now.
     pub(crate) fn leave(&self, number: u64) -> bool {
@@ -75,9 +82,12 @@ impl Committer {
     }
 
     /// Writes an opening frame that no other frame follows yet, if there is space for it.
-    pub(super) fn try_opening(&mut self, opening: &SealedFrame) -> Result<()> {
-        match self.commit(opening, Submission::Inline) {
-            Ok(()) => drop(self.log.tail.lock().opening.take_if(|it| it == opening)),
+    pub(super) fn try_opening(&mut self, opening: SealedFrame) -> Result<()> {
+        self.waiting.push_back(opening);
+        let outcome = self.write_waiting(Submission::Inline);
+        self.waiting.clear();
+        match outcome {
+            Ok(()) => drop(self.log.tail.lock().opening.take_if(|it| *it == opening)),
             Err(error) if is_full(&error) || lacks_descriptors(&error) => {
                 mark!("opening frame postponed");
             }

@@ -47,8 +47,7 @@ pub struct Options {
     pub merge_rate: u64,
     /// How often the scrub begins to verify all files; zero for only on request.
     pub scrub_interval: Duration,
-    /// Whether the file of the next segment is filled with zeros ahead of need, in the background:
-    /// writes are faster then, for one segment more of disk space.
+    /// Whether zeros are written ahead of small frames, which makes their syncs faster.
     pub spare_segments: bool,
     /// Whether segments are sealed and checkpoints taken in the background. Else only when asked
     /// for by [`crate::Engine::checkpoint`], and when the store is closed.

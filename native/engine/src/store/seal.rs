@@ -54,7 +54,8 @@ pub(crate) fn seal(
         segments.set_summary(number, summary);
         return Ok(false);
     }
-    write_in_chunks(&*place.file, &block, place.end).map_err(|error| {
+    let file = core.log.paced(place.file, false);
+    write_in_chunks(&*file, &block, place.end).map_err(|error| {
         if is_full(&error) {
             // Compaction frees space, and needs the summary for that.
             segments.set_summary(number, summary);

@@ -41,6 +41,12 @@ pub struct Stats {
     pub disk_usable_bytes: u64,
     /// `ok`; `tight` while compaction works for space; `full` while ordinary writes are refused.
     pub disk_state: &'static str,
+    /// What has limited commits in the last second: `none`, `latency`, `operations` or `bandwidth`.
+    pub disk_limit: &'static str,
+    /// The average time of a write of the log in that second, in microseconds.
+    pub disk_write_us: u64,
+    /// The lowest recent time of such a write.
+    pub disk_lowest_write_us: u64,
     /// How often a write had to wait for disk space.
     pub disk_delayed_writes: u64,
     /// How often a write was refused for lack of disk space.

@@ -43,6 +43,10 @@ impl Io for Rooted {
         self.io.name()
     }
 
+    fn write_queue(&self) -> Option<Box<dyn ferric_engine::io::WriteQueue>> {
+        self.io.write_queue()
+    }
+
     fn create_dir(&self, dir: &Path) -> Result<()> {
         self.io.create_dir(&self.real(dir))
     }

@@ -27,6 +27,7 @@ mod names;
 mod objects;
 mod old_formats;
 mod one_reading;
+mod overlap;
 mod page_references;
 mod reads;
 mod recovery;

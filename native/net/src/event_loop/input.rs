@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use ferric_server::Server;
+use ferric_server::{Next, Server};
 use mio::event::Event;
 
 use super::{EventLoop, find};
@@ -49,6 +49,10 @@ impl EventLoop {
             }
             State::Open => self.read(key),
             State::Runnable => self.execute(key, b""),
+            State::Held if connection.can_run_ahead(&self.server) => match connection.next {
+                Next::Again => self.execute(key, b""),
+                _ => self.read(key),
+            },
             State::Closing => self.read_ahead(key),
             // The end of the stream is only seen after the input that precedes it has been read.
             _ if connection.client.is_blocked() => self.read_ahead(key),
@@ -123,11 +127,16 @@ impl EventLoop {
 
     /// Schedules the client again if it has work to do.
     pub(super) fn schedule_if_ready(&mut self, key: ConnectionKey) {
-        let Some(connection) = self.get(key) else { return };
-        let Connection { stream, backlog, client, .. } = connection;
+        let Some(connection) = find(&mut self.connections, key) else { return };
+        let Connection { stream, backlog, client, .. } = &*connection;
         let is_ready = match connection.state {
             State::Runnable => true,
             State::Open => stream.readable || stream.ended || !backlog.is_empty(),
+            State::Held if connection.can_run_ahead(&self.server) => {
+                // This thread has better to do than to wait for the disk.
+                self.delegated_syncs = self.delegated_syncs.max(1);
+                true
+            }
             State::Closing => stream.readable,
             _ => stream.readable && client.is_blocked(),
         };

@@ -44,24 +44,28 @@ impl EventLoop {
         if connection.stream.hung_up && connection.client.is_blocked() {
             connection.client.abandon();
         }
-        if durable {
+        if durable && connection.held.is_empty() {
             return self.send(key, replies);
         }
-        connection.held = std::mem::take(replies);
+        connection.held.push(wait, std::mem::take(replies));
         connection.state = State::Held;
-        self.held.push((wait, key));
+        if !durable {
+            self.held.push((wait, key));
+        }
         self.held_work += took;
         self.schedule_if_ready(key);
     }
 
-    /// Sends replies that no longer wait for the log, then takes the client's next step.
+    /// Sends replies that no longer wait for the log, then takes the client's next step if no
+    /// others do.
     fn send(&mut self, key: ConnectionKey, replies: &mut Vec<u8>) {
         let Some(connection) = self.get(key) else { return };
         if connection.send(replies).is_err() {
             return self.close(key);
         }
+        let is_last = connection.held.is_empty();
         self.note_output(key);
-        self.proceed(key);
+        if is_last { self.proceed(key) } else { self.schedule_if_ready(key) }
     }
 
     /// Sends more of what the socket had no space for.
@@ -137,8 +141,9 @@ impl EventLoop {
             .partition(|(position, _)| engine.is_durable(*position));
         self.held = waiting;
         for (_, key) in due {
-            if let Some(connection) = self.get(key).filter(|it| it.state == State::Held) {
-                let mut replies = std::mem::take(&mut connection.held);
+            if let Some(connection) = self.get(key).filter(|it| it.state == State::Held)
+                && let Some(mut replies) = connection.held.take_due(|it| engine.is_durable(it))
+            {
                 self.send(key, &mut replies);
                 pool::recycle(replies);
             }
@@ -169,10 +174,12 @@ impl EventLoop {
     /// next leader. Otherwise the connection is closed.
     pub(super) fn fail(&mut self, key: ConnectionKey) {
         let Some(connection) = find(&mut self.connections, key) else { return };
-        if !connection.session.as_mut().is_some_and(|session| self.server.retry_reads(session)) {
+        // Only the last call can be repeated.
+        let session = connection.session.as_mut().filter(|_| connection.held.calls() <= 1);
+        if !session.is_some_and(|session| self.server.retry_reads(session)) {
             return self.close(key);
         }
-        (connection.held, connection.state) = (Vec::new(), State::Runnable);
+        (connection.held, connection.state) = (Default::default(), State::Runnable);
         self.schedule(key);
     }
 

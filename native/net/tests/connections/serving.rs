@@ -17,6 +17,8 @@ over!([tcp, unix, tls, forwarded, redis]:
 over!([tcp, unix, tls]:
     nothing_is_acknowledged_when_the_disk_fails,
     a_slow_disk_delays_only_clients_that_wait_for_it,
+    a_client_runs_ahead_of_its_held_replies_up_to_a_bound,
+    no_reply_is_sent_behind_a_write_that_fails,
     a_long_command_delays_no_other_client,
     shutdown_does_not_wait_for_its_caller,
     stopping_lets_commands_end_but_not_for_ever,
@@ -78,6 +80,40 @@ fn a_slow_disk_delays_only_clients_that_wait_for_it(setup: &Setup) {
         // Write until the event loop syncs the log itself again.
         (0..110).for_each(|_| writer.ask("SET other 1\n", "+OK\n"));
     }
+}
+
+fn a_client_runs_ahead_of_its_held_replies_up_to_a_bound(setup: &Setup) {
+    let (mut client, id) = setup.identified();
+    // A value of this size is otherwise sent straight from the store.
+    let large = client.store("large", 40_000);
+    let stopped = setup.node().stop_disk();
+    let mut replies = String::new();
+    for round in 1..=32 {
+        client.send("INCR n\n");
+        setup.await_command(id, "incr");
+        client.send(if round == 2 { "GET large\n" } else { "GET absent\n" });
+        setup.await_command(id, "get");
+        replies += &format!(":{round}\n{}", if round == 2 { &large } else { "$-1\n" });
+    }
+    client.send("ECHO last\n");
+    setup.connect().ask("PING\n", "+PONG\n");
+    assert_eq!(setup.field(id, "cmd").unwrap(), "get");
+    let peeked = client.socket().recv_with_flags(&mut [std::mem::MaybeUninit::uninit()], PEEK);
+    assert!(peeked.is_err(), "a reply has come before the sync");
+    drop(stopped);
+    client.expect(&(replies + "$4\nlast\n"));
+}
+
+fn no_reply_is_sent_behind_a_write_that_fails(setup: &Setup) {
+    let (mut client, id) = setup.identified();
+    let stopped = setup.node().stop_disk();
+    client.send("INCR n\n");
+    setup.await_command(id, "incr");
+    client.send("PING\n");
+    setup.await_command(id, "ping");
+    setup.node().disk.fail_from(0, Fault::Eio);
+    drop(stopped);
+    assert_eq!(client.rest(), "");
 }
 
 fn deep_pipelines_are_on_disk_when_they_are_answered(setup: &Setup) {

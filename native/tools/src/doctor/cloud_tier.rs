@@ -3,13 +3,12 @@
 use std::path::Path;
 use std::time::Instant;
 
-use ferric_config::{Environment, Settings};
+use ferric_config::Settings;
 use ferric_engine::origin::TIER_MARKER;
 
 use super::archive::{is_copied, not_the_owner};
 use super::finding::Finding;
 use crate::text_report::size;
-use crate::{health, variables};
 
 const SUBJECT: &str = "cloud tier";
 const PREFIX: &str = "ferricstore_cloud_tier_";
@@ -49,16 +48,8 @@ pub(super) fn examine(settings: &Settings, data: &Path) -> Vec<Finding> {
 }
 
 /// Reads the metrics of the running server, if it serves them and has a tier.
-pub(super) fn usage(env: &Environment, settings: &Settings) -> Option<Finding> {
-    let port = settings.get("health-port").integer().filter(|port| *port > 0)?;
-    let host = variables::own_host(env, &["health-bind", "bind"]).ok()?;
-    describe(&health::ask(&host, port, "/metrics").ok()?)
-}
-
-fn describe(metrics: &str) -> Option<Finding> {
-    let value = |name: &str| -> Option<f64> {
-        metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
-    };
+pub(super) fn describe(metrics: &str) -> Option<Finding> {
+    let value = |name: &str| super::metrics::value(metrics, name);
     let of_tier = |name: &str| value(&format!("{PREFIX}{name}"));
     let (remote, misses) = (size(of_tier("remote_bytes")? as u64), of_tier("misses_total")?);
     let (gets, puts) = (of_tier("get_requests_total")?, of_tier("put_requests_total")?);

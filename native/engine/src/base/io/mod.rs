@@ -22,6 +22,7 @@ pub mod sim;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(crate) mod uring;
 mod volume;
+mod write_queue;
 
 pub use batch::{BatchReader, Read, Waker};
 pub(crate) use errors::is_loss;
@@ -33,6 +34,8 @@ pub use open_files::OpenFiles;
 pub use posix::PosixIo;
 pub use probe::{Backend, UnknownBackend, open_backend};
 pub use volume::Volume;
+pub(crate) use write_queue::MAX_QUEUED_WRITES;
+pub use write_queue::{QueuedWrite, WriteQueue};
 
 /// Bytes that background work writes between two syncs. A sync of the log may have to wait for that
 /// many.
@@ -134,6 +137,11 @@ pub trait Io: Send + Sync + 'static {
     /// # Errors
     /// The system refuses a resource: a thread, descriptors, memory.
     fn reader(&self, depth: usize) -> Result<Box<dyn BatchReader>>;
+
+    /// A queue for durable writes that overlap, if the back end has one.
+    fn write_queue(&self) -> Option<Box<dyn WriteQueue>> {
+        None
+    }
 }
 
 /// See [`Io::identity`].

@@ -28,6 +28,7 @@ mod reader;
 mod registered;
 mod ring;
 mod unsynced;
+mod writes;
 
 use reader::UringReader;
 use ring::Ring;
@@ -138,6 +139,11 @@ impl Io for UringIo {
 
     fn reclaim_removed(&self, dir: &Path) -> Result<()> {
         PosixIo.reclaim_removed(dir)
+    }
+
+    fn write_queue(&self) -> Option<Box<dyn super::WriteQueue>> {
+        // Without another ring, writes do not overlap.
+        Some(Box::new(writes::UringWrites::open().ok()?))
     }
 
     fn reader(&self, depth: usize) -> Result<Box<dyn BatchReader>> {

@@ -1,5 +1,7 @@
 //! Receiving frames from the leader.
 
+use std::collections::VecDeque;
+
 use smallvec::SmallVec;
 
 use crate::engine::Engine;
@@ -14,6 +16,13 @@ use crate::store::core::LOG_TIME_UNIT_MS;
 /// Number of records that are looked up ahead, so that their cache misses overlap.
 const PREFETCH_RECORDS: usize = 16;
 
+/// Frames that are being written: those that were accepted, and why the rest were not.
+struct Batch<B> {
+    frames: B,
+    received: Vec<Received>,
+    outcome: Result<(), ReceiveError>,
+}
+
 impl Engine {
     /// Accepts consecutive whole frames as [`Engine::read_frame`] returns them. They are on disk
     /// when the `Agreement` is notified, and readable when this returns. That may take long,
@@ -22,16 +31,56 @@ impl Engine {
     /// # Errors
     /// See [`ReceiveError`].
     pub fn receive(&self, frames: &[u8]) -> Result<(), ReceiveError> {
-        let received = self.with_committer(|committer| committer.receive(frames));
-        let (received, outcome) = received.ok_or(ReceiveError::NotFollowing)?;
-        self.enter_frames(frames, &received)?;
-        outcome.map_err(|error| match error {
+        self.receive_batches(frames, || None).map_err(|(error, _)| error)
+    }
+
+    /// [`Engine::receive`] for `first`. On a slow disk, it asks for `more` while frames are being
+    /// written, and writes those at the same time. It returns when no batch is left in flight.
+    ///
+    /// # Errors
+    /// With the batch at which it has stopped. All earlier ones are readable.
+    pub fn receive_batches<B: AsRef<[u8]>>(
+        &self,
+        first: B,
+        mut more: impl FnMut() -> Option<B>,
+    ) -> Result<(), (ReceiveError, B)> {
+        let start = |frames: B| {
+            let started = self.with_committer(|committer| committer.receive(frames.as_ref()));
+            let (received, outcome) =
+                started.unwrap_or((Vec::new(), Err(ReceiveError::NotFollowing)));
+            Batch { frames, received, outcome }
+        };
+        let mut batches = VecDeque::from([start(first)]);
+        while let Some(oldest) = batches.pop_front() {
+            let last = oldest.received.last().map_or(0, |it| it.at.number);
+            let is_whole = batches.back().unwrap_or(&oldest).outcome.is_ok();
+            let is_written = self.with_committer(|committer| {
+                // One more than the leader has in flight, since its frames arrive unevenly.
+                let depth = committer.depth();
+                committer.finish_received(last, is_whole && depth > 1 && batches.len() < depth)
+            });
+            match is_written.unwrap_or(Err(ReceiveError::NotFollowing)) {
+                Ok(true) => self.enter_batch(oldest)?,
+                Ok(false) => {
+                    batches.push_front(oldest);
+                    batches.extend(more().map(start));
+                }
+                Err(error) => return Err((error, oldest.frames)),
+            }
+        }
+        Ok(())
+    }
+
+    fn enter_batch<B: AsRef<[u8]>>(&self, batch: Batch<B>) -> Result<(), (ReceiveError, B)> {
+        let Batch { frames, received, outcome } = batch;
+        let outcome = outcome.map_err(|error| match error {
             ReceiveError::Full { .. } => {
                 let taken = received.iter().map(|one| one.at.len as usize).sum();
                 ReceiveError::Full { taken }
             }
             error => error,
-        })
+        });
+        self.enter_frames(frames.as_ref(), &received).and(outcome).map_err(|error| (error, frames))
     }
 
     /// Indexes the records of frames that have been written.

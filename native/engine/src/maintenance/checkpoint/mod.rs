@@ -144,7 +144,7 @@ impl Checkpointer {
         let spaces = core.keyspace.spaces().logged.lock().clone();
         drop(shard);
         let file = self.files.create_checkpoint().map_err(failed)?;
-        let mut writer = Writer::new(file);
+        let mut writer = Writer::new(core.log.paced(file, false));
         let removed_ranges = self.ranges(removed);
         for shard in 0..core.keyspace.shards().len() {
             self.copy_shard(shard, &removed_ranges, &mut writer)?;

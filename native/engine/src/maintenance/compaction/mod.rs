@@ -145,7 +145,8 @@ pub(crate) struct Plan {
     inputs: Vec<SegmentInfo>,
     /// See [`SegmentStats::pinned_from`].
     pinned_from: u64,
-    rate: u64,
+    /// The round is neither limited to the rate nor paced.
+    is_urgent: bool,
     /// Corrupt records that no key needs are dropped. One of them may be a tombstone, so only a
     /// manual compaction does this: it also removes the values that such a tombstone deleted.
     skips_corruption: bool,
@@ -262,7 +263,7 @@ impl Compactor {
         }
         Planned::Round(Box::new(Plan {
             pinned_from: stats.pinned_from(&inputs),
-            rate: self.rate_for(&stats),
+            is_urgent: self.is_urgent(&stats),
             skips_corruption: is_manual,
             copy_bytes: inputs.iter().map(|input| Estimate::of(&stats, input).worst_copy).sum(),
             inputs,
@@ -309,11 +310,12 @@ impl Compactor {
     /// See [`CompactionError`]; the copies made so far stay, and so do the inputs.
     pub(crate) fn run(
         &mut self,
-        Plan { inputs, pinned_from, rate, skips_corruption, .. }: Plan,
+        Plan { inputs, pinned_from, is_urgent, skips_corruption, .. }: Plan,
         checkpointer: &Checkpointer,
         is_tight: bool,
     ) -> Result<(), CompactionError> {
-        let throttle = Throttle::new(&self.control, if is_tight { 0 } else { rate });
+        let throttle =
+            Throttle::new(&self.control, if is_tight || is_urgent { 0 } else { self.rate });
         let mut round = Round::new(
             (&self.core, &self.files),
             checkpointer,
@@ -322,6 +324,7 @@ impl Compactor {
             &mut self.next_id,
             pinned_from,
         );
+        round.is_urgent = is_urgent;
         round.skips_corruption = skips_corruption;
         round.omits_hints = is_tight && inputs.iter().any(|it| round::lacks_hint(&self.core, it));
         let outcome = if is_tight { round.rewrite_bases_first(&inputs) } else { Ok(()) };
@@ -352,16 +355,11 @@ impl Compactor {
         )
     }
 
-    /// The configured rate, or 0 (unlimited) when garbage far exceeds the live data and could
-    /// otherwise fill the disk. It is also unlimited above the cloud tier's limit, where every
-    /// write has to be copied and the rate would cap the writers.
-    fn rate_for(&self, stats: &SegmentStats) -> u64 {
+    /// Whether garbage far exceeds the live data and could fill the disk, or the store is above the
+    /// cloud tier's limit, where every write has to be copied and a rate would cap the writers.
+    fn is_urgent(&self, stats: &SegmentStats) -> bool {
         let (live, all) = stats.live_and_all();
-        if all > UNTHROTTLED_RATIO * live || self.core.storage.remote().is_over_limit() {
-            0
-        } else {
-            self.rate
-        }
+        all > UNTHROTTLED_RATIO * live || self.core.storage.remote().is_over_limit()
     }
 
     /// Retires all inputs or none: dropping tombstones assumed that all would be retired.

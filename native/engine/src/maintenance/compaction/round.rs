@@ -48,6 +48,8 @@ pub(super) struct Round<'m> {
     is_dry_run: bool,
     /// See `Plan::skips_corruption`.
     pub skips_corruption: bool,
+    /// See `Plan::is_urgent`.
+    pub is_urgent: bool,
     /// See [`lacks_hint`].
     pub omits_hints: bool,
     /// The inputs of which corrupt parts were skipped.
@@ -75,6 +77,7 @@ impl<'m> Round<'m> {
             spaces: None,
             is_dry_run: false,
             skips_corruption: false,
+            is_urgent: false,
             omits_hints: false,
             skipped: Vec::new(),
         }
@@ -99,7 +102,8 @@ impl<'m> Round<'m> {
 
     /// Copies the needed records of a segment.
     pub(super) fn merge(&mut self, input: &SegmentInfo) -> Result<(), Failure> {
-        let Some(place) = self.core.log.segments.on_disk(input.start) else { return Ok(()) };
+        let Some(mut place) = self.core.log.segments.on_disk(input.start) else { return Ok(()) };
+        place.file = self.core.log.paced_segment((input.number, place.file), self.is_urgent);
         match Hinted::open(&place, self.files.log_id, input, &self.filter) {
             Some(hinted) => self.compact_hinted(input, hinted),
             None if self.skips_corruption && self.core.is_corrupt_at(input.start) => {
@@ -288,7 +292,10 @@ impl<'m> Round<'m> {
         }
         let output = match &mut self.output {
             Some(output) => output,
-            none => none.insert(begin(self.files, self.next_id, len)?),
+            none => {
+                let output = begin(self.files, self.next_id, len)?;
+                none.insert(output.paced(&self.core.log, self.is_urgent))
+            }
         };
         let (address, written) = output.push(header, key, value)?;
         Counters::add(&self.files.merged_bytes, len);

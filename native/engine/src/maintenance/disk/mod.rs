@@ -271,16 +271,6 @@ impl Disk {
         self.files.held_bytes()
     }
 
-    /// Whether to fill the next segment with zeros ahead of need. Where blocks are never
-    /// overwritten in place, that would take the space twice and speed up nothing. A small store
-    /// is far from needing it.
-    pub(crate) fn wants_spare(&self) -> bool {
-        let (budget, volume) = *self.last.lock();
-        let size = budget.measured.segment_size;
-        let is_small = !self.core.log.is_shared() && self.files.is_small(budget.measured.stored);
-        !is_small && !volume.copy_on_write && !budget.measured.probed && budget.affords(2 * size)
-    }
-
     /// Sets whether compaction is working for space, so that writers are slowed to its pace.
     pub(crate) fn set_paced(&self, paced: bool) {
         self.state.lock().paced = paced;
@@ -328,10 +318,7 @@ impl Disk {
         }
         let mut state = self.state.lock();
         let free = self.measure(&mut state).measured.pool.saturating_sub(self.held());
-        let mut lacking = bytes.saturating_sub(free).div_ceil(1 << self.files.shift);
-        if lacking > 0 && self.files.discard_spare() {
-            lacking -= 1;
-        }
+        let lacking = bytes.saturating_sub(free).div_ceil(1 << self.files.shift);
         // If that fails, so does the write that needs the space, and it is reported there.
         if lacking > self.files.reserve_files()
             && self.core.keyspace.spaces().was_flushed.load(Ordering::Acquire)
@@ -463,6 +450,10 @@ impl Disk {
             (false, true) => "tight",
             (false, false) => "ok",
         };
+        let device = self.core.log.device.report();
+        stats.disk_limit = device.limit;
+        stats.disk_write_us = device.average.as_micros() as u64;
+        stats.disk_lowest_write_us = device.lowest.as_micros() as u64;
         stats.disk_delayed_writes = admission.delayed.load(Ordering::Relaxed);
         stats.disk_refused_writes = admission.refused.load(Ordering::Relaxed);
     }

@@ -1,7 +1,7 @@
 //! Returns a store with little live data to the size of a new one, however long its log has been.
 //!
-//! Under load a store takes whole segments, a spare file and a reserve, because that makes commits
-//! fast. Once it is *dormant*, which means small and written slowly, it leaves its open segment for
+//! Under load a store takes whole segments and a reserve, so that it seldom has to ask for
+//! space. Once it is *dormant*, which means small and written slowly, it leaves its open segment for
 //! a short file and compacts the rest of its log. The reserve then goes with the data it was for.
 
 use std::sync::atomic::Ordering;
@@ -44,7 +44,6 @@ impl Worker {
         let live_bytes = self.shrink.quiet_live_bytes.filter(|bytes| may && *bytes < size / 2);
         self.files.growth.set_dormant(live_bytes.is_some());
         let Some(live_bytes) = live_bytes else { return false };
-        self.files.discard_spare();
         self.leave_wasteful_segment(live_bytes);
         true
     }

@@ -2,7 +2,7 @@
 //! distinguishes a torn tail from corruption.
 
 use super::inventory::SegmentFile;
-use crate::base::probe::broken;
+use crate::base::probe::{broken, mark};
 use crate::format::error::OpenError;
 use crate::format::record::View;
 use crate::format::record::frame::{self, BLOCK, Frame, HEADER, Term};
@@ -181,20 +181,22 @@ impl Chain {
     /// # Errors
     /// The log is corrupt.
     pub(crate) fn finish(&self, last: &SegmentFile, bytes: &[u8]) -> Result<(), OpenError> {
-        let mut address = self.end;
-        while let Some(block) = bytes.get((address - last.start) as usize..)
-            && block.len() >= HEADER as usize
+        if self.later_frames(last, bytes).any(|frame| frame.durable_before > self.end)
+            && !broken!("frames after a gap are ignored")
         {
-            if let Some(frame) = Frame::decode(block, self.log_id, address)
-                && frame.number > self.number.unwrap_or(0)
-                && frame.durable_before > self.end
-                && !broken!("frames after a gap are ignored")
-            {
-                return Err(last.corrupt(self.end, "a frame is corrupt in the middle of the log"));
-            }
-            address += BLOCK;
+            return Err(last.corrupt(self.end, "a frame is corrupt in the middle of the log"));
         }
         self.check_unreadable(last, bytes)
+    }
+
+    /// The headers beyond the end of the log that have higher numbers than its last frame.
+    fn later_frames(&self, last: &SegmentFile, bytes: &[u8]) -> impl Iterator<Item = Frame> {
+        let rest = bytes.get((self.end - last.start) as usize..).unwrap_or_default();
+        let blocks = rest.chunks(BLOCK as usize).zip((self.end..).step_by(BLOCK as usize));
+        blocks
+            .filter(|(block, _)| block.len() >= HEADER as usize)
+            .filter_map(|(block, address)| Frame::decode(block, self.log_id, address))
+            .filter(|frame| frame.number > self.number.unwrap_or(0))
     }
 
     /// An unreadable block after the end is harmless, unless it may be part of the next frame: that
@@ -212,11 +214,12 @@ impl Chain {
     /// Makes the frames that were read durable, and the end of the log stable.
     ///
     /// The last frames may exist only in the page cache: a failed sync leaves its pages marked
-    /// clean, so only rewriting them puts them on disk. That affects at most one frame, except on a
-    /// follower, which writes several together. Each frame records what was durable before it.
+    /// clean, so only rewriting them puts them on disk. That affects the frames that were in
+    /// flight. Each frame records what was durable before it.
     ///
     /// The start of a torn frame is wiped. Otherwise its remaining records, or identical ones
-    /// written to the same place later, could make it valid again after the next crash.
+    /// written to the same place later, could make it valid again after the next crash. So are
+    /// the frames that overtook it, which would follow a new frame of its length.
     pub(crate) fn make_durable(&self, last: &SegmentFile, bytes: &[u8]) -> std::io::Result<()> {
         let to = (self.end - last.start) as usize;
         let from = self.last_frame.filter(|at| *at >= last.start);
@@ -239,6 +242,18 @@ impl Chain {
             let available = last.limit - self.end;
             last.file.write_all_at(&vec![0; available.min(BLOCK) as usize], to as u64)?;
         }
-        last.file.sync_data()
+        let later = self.later_frames(last, bytes).filter(|frame| frame.address > self.end);
+        let later: Vec<Frame> =
+            later.filter(|_| !broken!("frames behind a torn one are not wiped")).collect();
+        let overwrite =
+            |frame: &Frame, with: &[u8]| last.file.write_all_at(with, frame.address - last.start);
+        let wiped = later.iter().try_for_each(|frame| {
+            mark!("a frame behind a torn one is wiped");
+            overwrite(frame, &[0; HEADER as usize])
+        });
+        wiped.and_then(|()| last.file.sync_data()).inspect_err(|_| {
+            // The page cache would hide from the next start that the disk still has them.
+            later.iter().for_each(|frame| drop(overwrite(frame, &frame.encode())));
+        })
     }
 }

@@ -39,7 +39,8 @@ use crate::keyspace::cache::chunks::Chunks;
 use crate::keyspace::chains::HeapGauge;
 use crate::log::extent::is_unopened_backup;
 use crate::log::replication::LogEnd;
-use crate::log::{Committer, Files, Log};
+use crate::log::settings::Durability;
+use crate::log::{Committer, Files, Log, Writer};
 use crate::maintenance::checkpoint::Checkpointer;
 use crate::maintenance::maintain::Start;
 use crate::store::core::{Core, KeySpaces};
@@ -131,7 +132,12 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
         );
     }
     let files = Arc::new(files);
+    // Zeros speed up syncs, for which no client waits in async mode.
+    let writes_zeros = options.spare_segments && options.durability == Durability::Quorum;
     let mut committer = Committer {
+        writer: Writer::new(Arc::clone(&log), Arc::clone(&files), writes_zeros),
+        reported: 0,
+        delegation: Default::default(),
         log,
         files: Arc::clone(&files),
         manifest,

@@ -340,7 +340,7 @@ impl Worker {
 
     fn open(&self, path: PathBuf, pace: Pace) -> Result<Arc<FileVerifier>, VerifyError> {
         let opened = self.files.open(&path, OpenMode::Read);
-        FileVerifier::new(path, opened, pace)
+        FileVerifier::new(path, opened.map(|file| self.core.log.paced(file, false)), pace)
     }
 
     /// Limits reads to `rate`. They fail when the store closes, or when compaction has removed the

@@ -1,7 +1,7 @@
 //! The background thread that removes expired keys, enforces the memory budget, prepares the log's
-//! next pages and segment file, and frees large allocations.
+//! next pages, and frees large allocations.
 
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -11,13 +11,11 @@ use ferric_runtime::{thread, time};
 mod expiry;
 mod reset;
 mod shrink;
-mod spares;
 mod table;
 mod unnamed;
 mod watchdog;
 
 use crate::base::deferred_free::DeferredFreeQueue;
-use crate::log::settings::Durability;
 use crate::log::{Files, Prefaulter};
 use crate::maintenance::disk::Disk;
 use crate::store::access::Access;
@@ -27,15 +25,11 @@ use crate::store::residency::Uses;
 use expiry::Expiry;
 pub(crate) use reset::reset_horizon;
 use shrink::{HeapTrimmer, IndexPacker, shrink_indexes};
-use spares::{SparePolicy, Written};
 pub(crate) use table::{Precision, sweep_table};
 use watchdog::Watchdog;
 
 /// Time between two rounds.
 const ROUND_INTERVAL: Duration = Duration::from_millis(100);
-
-/// Rounds between attempts to prepare a spare file.
-const SPARE_RETRY_ROUNDS: u32 = 50;
 
 /// A callback that is run in each round.
 pub(crate) type PeriodicTask = Box<dyn Fn(&mut Access<'_>) + Send + Sync>;
@@ -45,8 +39,6 @@ pub(crate) struct Sweeper {
     core: Arc<Core>,
     files: Arc<Files>,
     disk: Arc<Disk>,
-    /// Whether to prepare spare files.
-    spares: bool,
     /// Whether to detect deleted files.
     watches_files: bool,
     /// The caller's callback, once it is set.
@@ -59,8 +51,6 @@ pub(crate) struct Sweeper {
     /// How many rounds have ended; locked during each.
     rounds: Mutex<u64>,
     round_ended: Condvar,
-    /// Rounds left until the next attempt to prepare a spare file.
-    spare_pause: AtomicU32,
 }
 
 impl Sweeper {
@@ -71,13 +61,10 @@ impl Sweeper {
         options: &Options,
         free_queue: DeferredFreeQueue,
     ) -> Sweeper {
-        let is_async = matches!(options.durability, Durability::Async { .. });
         Sweeper {
             core,
             files,
             disk,
-            // Spares speed up syncs, for which no client waits in async mode.
-            spares: options.spare_segments && !is_async,
             watches_files: options.maintenance && !options.is_read_only,
             task: OnceLock::new(),
             free_queue: Mutex::new(free_queue),
@@ -86,7 +73,6 @@ impl Sweeper {
             is_woken: AtomicBool::new(false),
             rounds: Mutex::new(0),
             round_ended: Condvar::new(),
-            spare_pause: AtomicU32::new(0),
         }
     }
 
@@ -134,9 +120,6 @@ impl Sweeper {
     /// Runs until stopped.
     pub(crate) fn run(&self) {
         let (mut expiry, mut uses) = (Expiry::new(&self.core), Uses::default());
-        // Prepare the first spare at once: a new cluster's first segment may use it.
-        while !self.prepare_spare() {}
-        let mut spares = SparePolicy::default();
         let (mut trimmer, mut packer) = (HeapTrimmer::default(), IndexPacker::default());
         let mut prefaulter = Prefaulter::default();
         let mut watchdog = self.watches_files.then(|| Watchdog::new(&self.core));
@@ -146,9 +129,6 @@ impl Sweeper {
             // Only then does the budget count all of the open segment.
             if open_segment_window(budget, log.segments.size()).is_none() {
                 prefaulter.round(log);
-            }
-            if spares.wants_zeros(Written::of(&log.counters), log.segments.size()) {
-                self.prepare_spare();
             }
             self.core.enforce_budget(&mut uses, trimmer.peak(), &|| *self.stopping.lock());
             self.free_retired();
@@ -198,29 +178,6 @@ impl Sweeper {
         task(&mut access);
         drop(access);
         self.core.log.notify_waiters_called();
-    }
-
-    /// Failing to prepare a spare is harmless: the committer then creates the file itself, and
-    /// reports any error.
-    ///
-    /// Returns false while there is more to do.
-    fn prepare_spare(&self) -> bool {
-        if !self.spares || *self.stopping.lock() {
-            return true;
-        }
-        if !self.disk.wants_spare() {
-            self.files.abandon_spare();
-            return true;
-        }
-        let pause = self.spare_pause.load(Ordering::Relaxed);
-        if pause > 0 {
-            self.spare_pause.store(pause - 1, Ordering::Relaxed);
-            return true;
-        }
-        self.files.prepare_spare().unwrap_or_else(|_| {
-            self.spare_pause.store(SPARE_RETRY_ROUNDS, Ordering::Relaxed);
-            true
-        })
     }
 
     /// Subtracts the records of flushed keyspaces from the live bytes, and frees their indexes.

@@ -150,6 +150,7 @@ impl Core {
     }
 
     fn start_fetch(&self, missing: Missing, waiter: Waiter) {
+        self.log.device.note_cold_read();
         let (mut records, mut names, values) = missing.into_parts();
         records.append(&mut names);
         if values.is_empty() {

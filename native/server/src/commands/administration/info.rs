@@ -419,6 +419,7 @@ fn ferricstore(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("page_records", stats.page_records);
     text.field("pages_written", stats.pages_written);
     text.field("disk_state", stats.disk_state);
+    text.field("disk_limit", stats.disk_limit);
     text.field("merge_state", stats.merge_state);
     text.field("recovery", stats.recovery);
     let sources = Sources { server: ctx.caller.server, stats: &stats };

@@ -56,6 +56,16 @@ impl Server {
         (progress, pinned.filter(|pinned| pinned.at < out.len()))
     }
 
+    /// Whether the session may execute more while the replies of its last call wait for the log.
+    /// It may not if that call may have to be repeated, or if the client's reading sets its pace.
+    pub fn may_run_ahead(&self, session: &Session) -> bool {
+        session.forward.reads.is_none()
+            && session.streamed.is_none()
+            && session.output_source.is_none()
+            && !session.client().receives_messages()
+            && self.serves()
+    }
+
     fn execute_with<'s>(
         &'s self,
         session: &mut Session,
@@ -74,6 +84,13 @@ impl Server {
             return Progress::of(write_output(self, session, out));
         }
         let (start, permit) = (out.len(), self.permit_call(session));
+        if std::mem::take(&mut session.runs_ahead) && !permit.leads {
+            // Another leader must not execute these commands while earlier ones may still be lost.
+            let limits = self.limits(session);
+            session.freshness.note_input(bytes.len());
+            drop(session.input.decoder.feed(bytes, &limits));
+            return Progress::of(Next::Again);
+        }
         if permit.routes {
             if let Some(progress) = finish_forwarded(self, session, &permit, bytes, out, long) {
                 return progress;

@@ -69,6 +69,8 @@ pub struct Session {
     closing: bool,
     /// See [`Session::set_own_thread`].
     pub(crate) own_thread: bool,
+    /// See [`Session::set_runs_ahead`].
+    pub(crate) runs_ahead: bool,
     /// See [`Session::set_http`].
     pub(crate) max_exec_reply: usize,
     seeds: Seeds,
@@ -148,6 +150,7 @@ impl Session {
             freshness: Freshness::default(),
             closing: false,
             own_thread: false,
+            runs_ahead: false,
             max_exec_reply: usize::MAX,
             seeds: Seeds(random),
             running: Running::default(),
@@ -184,6 +187,11 @@ impl Session {
     /// take a few milliseconds on it.
     pub fn set_own_thread(&mut self, own_thread: bool) {
         self.own_thread = own_thread;
+    }
+
+    /// Declares for the next call whether the replies of earlier ones still wait for the log.
+    pub fn set_runs_ahead(&mut self, runs_ahead: bool) {
+        self.runs_ahead = runs_ahead;
     }
 
     /// Marks the session of an HTTP connection. `timeout` does not end it, because HTTP has its own

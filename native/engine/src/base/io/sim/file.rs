@@ -5,7 +5,7 @@ use std::io::{Error, ErrorKind, Result};
 use ferric_runtime::sim;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::super::{Descriptors, Mapping};
+use super::super::{Descriptors, Mapping, Submission};
 use super::disk::Disk;
 use super::fault::Fault;
 use super::inode::Inode;
@@ -66,6 +66,13 @@ impl File for SimFile {
     fn write_durable(&self, buf: &[u8], offset: u64) -> Result<()> {
         self.write_all_at(buf, offset)?;
         self.sync_data()
+    }
+
+    fn write_frames(&self, buf: &[u8], offset: u64, _: Submission) -> Result<()> {
+        if let Some(latency) = self.io.latency(offset) {
+            ferric_runtime::thread::sleep(latency);
+        }
+        self.write_durable(buf, offset)
     }
 
     fn sync_data(&self) -> Result<()> {

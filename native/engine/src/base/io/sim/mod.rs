@@ -32,12 +32,14 @@ mod plan;
 mod rng;
 #[cfg(test)]
 mod tests;
+mod writes;
 
 use disk::Disk;
 use fault::{CallKind, eio, enospc};
 use file::SimFile;
 
 pub use fault::Fault;
+pub use writes::Latency;
 
 /// Called with the disk and the number of the call that is about to be executed.
 pub type Hook = Box<dyn FnMut(&SimIo, u64) + Send>;
@@ -54,6 +56,7 @@ struct Shared {
     disk: Mutex<Disk>,
     /// The birth time and the device of all files.
     identity: FileIdentity,
+    latency: Mutex<Option<Latency>>,
     /// Held while the hook runs, so that calls of other threads wait for it. Reentrant, as the hook
     /// may use the disk. Empty meanwhile, so that the hook is not called for its own calls.
     hook: ReentrantMutex<Cell<Option<Hook>>>,
@@ -83,7 +86,7 @@ impl SimIo {
 
     fn of(disk: Disk, identity: FileIdentity) -> Self {
         let hook = ReentrantMutex::new(Cell::new(None));
-        Self(Arc::new(Shared { disk: Mutex::new(disk), identity, hook }))
+        Self(Arc::new(Shared { disk: Mutex::new(disk), identity, latency: Mutex::default(), hook }))
     }
 
     /// How many calls there have been.
@@ -350,6 +353,10 @@ impl Io for SimIo {
     }
 
     /// Its reads are calls like any other, made by the thread that submits them.
+    fn write_queue(&self) -> Option<Box<dyn super::WriteQueue>> {
+        Some(Box::new(writes::SimWrites { io: self.clone(), running: Vec::new() }))
+    }
+
     fn reader(&self, depth: usize) -> Result<Box<dyn BatchReader>> {
         Ok(Box::new(ImmediateReader::new(depth)))
     }

@@ -1,0 +1,133 @@
+//! Files for background work, which yield the disk to commits.
+//!
+//! A volume serves requests in the order of their arrival, so a commit waits for all bytes that are
+//! ahead of it. While commits share a slow disk with it, background work therefore goes in small
+//! steps, at a [rate](super::device) that all of it shares.
+
+use std::io::Result;
+use std::ops::Range;
+use std::sync::Arc;
+
+use ferric_runtime::thread;
+
+use super::Log;
+use super::remote_file::RemoteFile;
+use crate::base::io::{Descriptors, File, Mapping};
+use crate::format::record::frame::BLOCK;
+
+/// The most that common volumes count as one operation. It takes 2 ms of their bandwidth.
+const STEP_BYTES: usize = 256 << 10;
+
+struct Paced {
+    log: Arc<Log>,
+    file: Arc<dyn File>,
+    /// The steps are small, but follow each other at once.
+    is_urgent: bool,
+    /// The sealed segment whose frames are read from memory while they are there.
+    segment: Option<u64>,
+}
+
+impl Log {
+    /// The same file for background work.
+    pub(crate) fn paced(self: &Arc<Log>, file: Arc<dyn File>, is_urgent: bool) -> Arc<dyn File> {
+        Arc::new(Paced { log: Arc::clone(self), file, is_urgent, segment: None })
+    }
+
+    /// [`Log::paced`] for reading a sealed segment, which needs no disk if it is in memory.
+    pub(crate) fn paced_segment(
+        self: &Arc<Log>,
+        (number, file): (u64, Arc<dyn File>),
+        is_urgent: bool,
+    ) -> Arc<dyn File> {
+        if RemoteFile::of(&*file).is_some() {
+            return file;
+        }
+        Arc::new(Paced { log: Arc::clone(self), file, is_urgent, segment: Some(number) })
+    }
+}
+
+impl Paced {
+    /// Transfers `len` bytes, in as many parts as the disk needs now.
+    fn in_steps(&self, len: usize, mut step: impl FnMut(Range<usize>) -> Result<()>) -> Result<()> {
+        let mut done = 0;
+        while self.log.device.is_contended() {
+            let end = len.min(done + STEP_BYTES);
+            let pause = self.log.device.pace((end - done) as u64);
+            if !self.is_urgent && !self.log.admission.is_tight() && !self.log.is_stopping() {
+                thread::sleep(pause);
+            }
+            if end == len {
+                break;
+            }
+            step(done..end)?;
+            done = end;
+        }
+        step(done..len)
+    }
+
+    fn read_from_memory(&self, buf: &mut [u8], offset: u64) -> Option<()> {
+        let (segments, number) = (&self.log.segments, self.segment?);
+        let frames_end = segments.state(number)?.summary?.end - segments.start(number);
+        let guard = crossbeam_epoch::pin();
+        let memory = segments.whole_memory(number, &guard).filter(|_| offset >= BLOCK)?;
+        // SAFETY: the segment is sealed, and no page of it is given back while `guard` lives.
+        let frames = unsafe { memory.bytes() }.get(offset as usize..frames_end as usize)?;
+        buf.copy_from_slice(frames.get(..buf.len())?);
+        Some(())
+    }
+}
+
+impl File for Paced {
+    fn len(&self) -> Result<u64> {
+        self.file.len()
+    }
+
+    fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> Result<()> {
+        if self.read_from_memory(buf, offset).is_some() {
+            return Ok(());
+        }
+        self.in_steps(buf.len(), |part| {
+            self.file.read_exact_at(&mut buf[part.clone()], offset + part.start as u64)
+        })
+    }
+
+    fn read_uncached(&self, buf: &mut [u8], offset: u64) -> Result<()> {
+        self.in_steps(buf.len(), |part| {
+            self.file.read_uncached(&mut buf[part.clone()], offset + part.start as u64)
+        })
+    }
+
+    fn write_all_at(&self, buf: &[u8], offset: u64) -> Result<()> {
+        // Bytes that gather in the page cache would reach the disk all at once.
+        match self.log.device.is_contended() {
+            true => self.write_durable(buf, offset),
+            false => self.file.write_all_at(buf, offset),
+        }
+    }
+
+    fn write_durable(&self, buf: &[u8], offset: u64) -> Result<()> {
+        self.in_steps(buf.len(), |part| {
+            self.file.write_durable(&buf[part.clone()], offset + part.start as u64)
+        })
+    }
+
+    fn sync_data(&self) -> Result<()> {
+        self.file.sync_data()
+    }
+
+    fn fill_zero(&self, len: u64) -> Result<()> {
+        self.file.fill_zero(len)
+    }
+
+    fn allocate(&self, len: u64) -> Result<()> {
+        self.file.allocate(len)
+    }
+
+    fn map(&self, len: u64) -> Result<Mapping> {
+        self.file.map(len)
+    }
+
+    fn descriptors(&self) -> Option<Descriptors<'_>> {
+        self.file.descriptors()
+    }
+}

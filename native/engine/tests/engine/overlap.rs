@@ -1,0 +1,252 @@
+//! Frames that are written at the same time land in any order, and still count only in order.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use ferric_engine::io::sim::{Fault, SimIo};
+use ferric_engine::replica::{FrameInfo, Replication};
+use ferric_engine::{Engine, Options, tools};
+use ferric_runtime::sim::{Simulation, probe};
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::thread;
+
+use crate::common::{disk, first_seed, get, one_processor, put, quiet, wait};
+
+const BLOCK: u64 = disk::BLOCK as u64;
+const SEGMENT: u64 = 128 << 10;
+const LATENCY: Duration = Duration::from_millis(1);
+/// For each of three writes, its place in the order in which they land.
+const ORDERS: [[u32; 3]; 6] = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
+
+/// Never on real threads, because the order of the writes depends on the clock.
+fn simulated() -> impl Sized {
+    (one_processor(), Simulation::start(first_seed()))
+}
+
+fn options(io: &SimIo) -> Options {
+    Options { segment_size: SEGMENT, ..quiet(Arc::new(io.clone())) }
+}
+
+fn open(io: &SimIo) -> Arc<Engine> {
+    Engine::open(options(io)).expect("it opens")
+}
+
+fn slow_disk() -> SimIo {
+    let io = SimIo::new();
+    io.set_latency(Arc::new(|_| LATENCY));
+    io
+}
+
+/// Writes enough for the store to know its disk.
+fn warm_up(engine: &Engine) {
+    (0..10).for_each(|_| assert!(wait(engine, put(engine, b"warm", b"up").expect("put"))));
+}
+
+/// Makes the three blocks from `first` on land in this order, long after they have been started.
+fn land_in(io: &SimIo, first: u64, order: [u32; 3]) {
+    io.set_latency(Arc::new(move |offset| {
+        let place = order.get((offset.wrapping_sub(first) / BLOCK) as usize);
+        LATENCY * place.map_or(1, |place| 10 * (place + 1))
+    }));
+}
+
+/// Writes the keys 0, 1 and 2 in a frame each, and waits for the last.
+fn write_three(engine: &Engine) -> bool {
+    let positions = [0, 1, 2].map(|key| {
+        let position = put(engine, &[key], b"first").expect("put");
+        thread::sleep(LATENCY);
+        position
+    });
+    wait(engine, positions[2])
+}
+
+/// The images of a power cut at each call during `write`, with the writes acknowledged by then.
+fn power_cuts(
+    io: &SimIo,
+    acknowledged: impl Fn() -> u64 + Send + 'static,
+    write: impl FnOnce(),
+) -> Vec<(SimIo, u64)> {
+    let images = Arc::new(Mutex::new(Vec::new()));
+    let taken = Arc::clone(&images);
+    io.on_call(Box::new(move |io, call| {
+        taken.lock().extend(io.crash_images(call, 4).into_iter().map(|it| (it, acknowledged())));
+    }));
+    write();
+    io.on_call(Box::new(|_, _| {}));
+    std::mem::take(&mut *images.lock())
+}
+
+fn power_cuts_of_a_server(order: [u32; 3]) -> Vec<(SimIo, u64)> {
+    let io = slow_disk();
+    let engine = open(&io);
+    warm_up(&engine);
+    let first = engine.durable();
+    land_in(&io, first, order);
+    let watched = Arc::clone(&engine);
+    power_cuts(&io, move || (watched.durable() - first) / BLOCK, || assert!(write_three(&engine)))
+}
+
+fn present(engine: &Engine) -> Vec<u8> {
+    (0..3).filter(|key| get(engine, &[*key]).is_some()).collect()
+}
+
+/// Checks that an image has a prefix of the three writes with all acknowledged ones, and that no
+/// other comes back when frames of the same length take their places.
+fn verify((image, acknowledged): &(SimIo, u64)) -> Result<(), &'static str> {
+    let mut settings = tools::Settings::new(Arc::new(image.clone()));
+    assert_eq!(tools::check("/store".as_ref(), &mut settings).expect("checked").corruptions, []);
+    let engine = open(image);
+    let found = present(&engine);
+    if !found.iter().copied().eq(0..found.len().max(*acknowledged as usize) as u8) {
+        return Err("a write is lost");
+    }
+    for _ in 0..2 {
+        assert!(wait(&engine, put(&engine, b"later", b"write").expect("put")));
+        if present(&open(&image.crash_images(1, 1)[0])) != found {
+            return Err("a write has come back");
+        }
+    }
+    Ok(())
+}
+
+fn verify_all_orders() -> Result<(), &'static str> {
+    ORDERS
+        .into_iter()
+        .try_for_each(|order| power_cuts_of_a_server(order).iter().try_for_each(verify))
+}
+
+#[test]
+fn a_power_cut_leaves_a_prefix_in_every_order_of_landing_also_after_a_second_one() {
+    let _simulation = simulated();
+    assert_eq!(verify_all_orders(), Ok(()));
+    assert_eq!(probe::take_marks()["frames overlap"], 2 * ORDERS.len() as u64);
+    for (fault, symptom) in [
+        ("any completion counts for the oldest frame", "a write is lost"),
+        ("frames behind a torn one are not wiped", "a write has come back"),
+    ] {
+        probe::set_broken(fault, true);
+        assert_eq!(verify_all_orders(), Err(symptom));
+        probe::set_broken(fault, false);
+    }
+}
+
+#[test]
+fn a_frame_stays_gone_although_the_start_that_wiped_it_has_failed() {
+    let _simulation = simulated();
+    // The first frame is about to land, after the other two.
+    let (image, _) = power_cuts_of_a_server([2, 0, 1])
+        .into_iter()
+        .rfind(|(image, _)| present(&open(&image.snapshot())).is_empty())
+        .expect("such an image");
+    image.on_call(Box::new(move |io, call| {
+        if io.faults_fired() == 0 {
+            io.fail_at(call, Fault::FailedSync);
+        }
+    }));
+    assert!(Engine::open(options(&image)).is_err());
+    assert_eq!(verify(&(image, 0)), Ok(()));
+}
+
+#[test]
+fn no_frame_counts_behind_one_that_has_failed_or_lacks_space() {
+    let _simulation = simulated();
+    for (order, failing) in ORDERS.into_iter().flat_map(|order| [0, 1, 2].map(|it| (order, it))) {
+        for fault in [Fault::Eio, Fault::Enospc] {
+            let io = slow_disk();
+            let engine = open(&io);
+            warm_up(&engine);
+            let first = engine.durable();
+            land_in(&io, first, order);
+            // Each frame is a write and a sync.
+            let mut calls = 0..;
+            io.on_call(Box::new(move |io, call| {
+                if calls.next() == Some(2 * order[failing]) {
+                    io.fail_at(call, fault);
+                }
+            }));
+            assert_eq!(write_three(&engine), fault == Fault::Enospc);
+            let acknowledged = if fault == Fault::Enospc { 3 } else { failing as u64 };
+            assert_eq!((engine.durable() - first, io.faults_fired()), (acknowledged * BLOCK, 1));
+            assert_eq!(verify(&(io.crash_images(1, 1).remove(0), acknowledged)), Ok(()));
+        }
+    }
+}
+
+#[derive(Default)]
+struct Node {
+    sealed: Mutex<Vec<FrameInfo>>,
+    written: AtomicU64,
+}
+
+impl Replication for Node {
+    fn sealed(&self, frame: FrameInfo) {
+        self.sealed.lock().push(frame);
+    }
+
+    fn written(&self, number: u64, _: u32) {
+        assert!(self.written.swap(number, Ordering::Relaxed) < number);
+    }
+}
+
+#[test]
+fn leaders_and_followers_report_only_frames_that_survive_a_power_cut() {
+    let _simulation = simulated();
+    for order in ORDERS {
+        let start = |identity| {
+            let (io, node) = (slow_disk(), Arc::new(Node::default()));
+            let replication = Some(Arc::clone(&node) as _);
+            let engine = Engine::open(Options { replication, identity, ..options(&io) });
+            (io, node, engine.expect("open"))
+        };
+        let reported_from_now = |node: &Arc<Node>| {
+            let (before, node) = (node.written.load(Ordering::Relaxed), Arc::clone(node));
+            move || node.written.load(Ordering::Relaxed) - before
+        };
+        let (io, node, leader) = start(None);
+        let (follower_io, follower_node, follower) = start(Some(leader.identity()));
+        let new_frames = || {
+            let sealed = std::mem::take(&mut *node.sealed.lock());
+            sealed.into_iter().map(|frame| leader.read_frame(&frame).expect("a frame"))
+        };
+        leader.commit(u64::MAX);
+        leader.lead(2).expect("it leads");
+        warm_up(&leader);
+        new_frames().for_each(|frame| follower.receive(&frame).expect("received"));
+        [&io, &follower_io].into_iter().for_each(|io| land_in(io, leader.durable(), order));
+
+        let mut images =
+            power_cuts(&io, reported_from_now(&node), || assert!(write_three(&leader)));
+        images.extend(power_cuts(&follower_io, reported_from_now(&follower_node), || {
+            let mut frames = new_frames();
+            let first = frames.next().expect("a frame");
+            follower.receive_batches(first, || frames.next()).expect("received");
+        }));
+        assert_eq!(present(&follower), [0, 1, 2]);
+        assert_eq!(images.iter().try_for_each(verify), Ok(()), "{order:?}");
+    }
+}
+
+#[test]
+fn slow_zeros_and_changes_of_segment_lose_no_overlapping_frame() {
+    let _simulation = simulated();
+    let is_intact = || {
+        let io = SimIo::new();
+        let count = AtomicU64::new(0);
+        let next = move || count.fetch_add(1, Ordering::Relaxed);
+        io.set_latency(Arc::new(move |_| LATENCY * if next() % 13 == 0 { 20 } else { 1 }));
+        let mut options = Options { spare_segments: true, ..options(&io) };
+        options.tuning.fill_bytes = 2 * BLOCK;
+        let engine = Engine::open(options.clone()).expect("open");
+        for key in 0..=255 {
+            put(&engine, &[key], b"value").expect("put");
+            thread::sleep(LATENCY / 2);
+        }
+        assert!(wait(&engine, engine.written()) && engine.durable() > SEGMENT);
+        let image = Arc::new(io.crash_images(1, 1).remove(0));
+        Engine::open(Options { io: image, ..options }).is_ok_and(|it| it.stats().keys == 256)
+    };
+    assert!(is_intact());
+    probe::set_broken("a frame overtakes its zeros", true);
+    assert!(!is_intact());
+}

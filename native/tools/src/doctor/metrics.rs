@@ -1,0 +1,56 @@
+//! Reads the running server's metrics, and says what limits its commits.
+
+use ferric_config::{Environment, Settings};
+
+use super::finding::Finding;
+use crate::{health, variables};
+
+/// The text of the running server's metrics.
+pub(super) fn fetch(env: &Environment, settings: &Settings) -> Option<String> {
+    let port = settings.get("health-port").integer().filter(|port| *port > 0)?;
+    let host = variables::own_host(env, &["health-bind", "bind"]).ok()?;
+    health::ask(&host, port, "/metrics").ok()
+}
+
+/// The value of a metric without labels.
+pub(super) fn value(metrics: &str, name: &str) -> Option<f64> {
+    metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+}
+
+/// `None` for a server of an earlier release.
+pub(super) fn disk_limit(metrics: &str) -> Option<Finding> {
+    let of_disk = |name: &str| value(metrics, &format!("ferricstore_disk_{name}"));
+    let average_ms = of_disk("write_microseconds")? / 1e3;
+    let lowest_ms = of_disk("lowest_write_microseconds")? / 1e3;
+    let is_limit = |limit: &&str| of_disk(&format!("limited_by_{limit}")) == Some(1.0);
+    let Some(limit) = ["latency", "operations", "bandwidth"].into_iter().find(is_limit) else {
+        return Some(Finding::new("disk limit", "none at the current load"));
+    };
+    let found = format!("{limit}: a write takes {average_ms:.1} ms, and {lowest_ms:.1} ms at best");
+    let finding = Finding::new("disk limit", found);
+    Some(match limit {
+        "operations" => finding.advise("Commits queue. Give the volume more IOPS."),
+        "bandwidth" => finding.advise("Commits queue. Give the volume more throughput."),
+        _ => finding,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::finding::Severity::{Advice, Good};
+    use super::*;
+
+    #[test]
+    fn only_a_saturated_disk_gets_advice() {
+        for (limit, severity) in [("latency", Good), ("operations", Advice), ("bandwidth", Advice)]
+        {
+            let metrics = format!(
+                "ferricstore_disk_write_microseconds 4000\n\
+                 ferricstore_disk_lowest_write_microseconds 1000\n\
+                 ferricstore_disk_limited_by_{limit} 1\n"
+            );
+            assert_eq!(disk_limit(&metrics).map(|it| it.severity), Some(severity));
+        }
+        assert!(disk_limit("ferricstore_keys 1\n").is_none());
+    }
+}
