@@ -1,5 +1,7 @@
 //! Chooses the timeline that was in use at a time: the owner's.
 
+use std::cmp::Reverse;
+
 use ferric_engine::history::Timeline;
 
 use super::overview::{History, Overview, Ownership};
@@ -16,9 +18,34 @@ const MAX_NAMED: usize = 5;
 pub(super) fn name(history: &History) -> String {
     let (timeline, since) = (history.timeline, show(history.started_ms));
     match history.changed_ms {
-        0 => format!("{timeline} (since {since}, without writes)"),
+        0 if history.is_unchanged() => format!("{timeline} (since {since}, without writes)"),
+        0 => format!("{timeline} (since {since})"),
         changed_ms => format!("{timeline} (since {since}, last write {})", show(changed_ms)),
     }
+}
+
+/// Says what `other` has, and how to get it.
+fn note(other: &History, chosen: &History) -> String {
+    let whose = match other.ownership {
+        Ownership::Copy => ", a copy's,",
+        Ownership::Owner => ", the owner's,",
+        Ownership::Former | Ownership::Unrecorded => "",
+    };
+    let chosen_ms = chosen.by_bucket_clock(chosen.changed_ms.max(chosen.started_ms));
+    let has = match other.changed_ms {
+        0 => "may have newer writes, which this lacks",
+        time_ms if other.by_bucket_clock(time_ms) > chosen_ms => {
+            "has newer writes, which this lacks"
+        }
+        _ => "has writes that this may lack",
+    };
+    let when = if other.awaits_snapshot { ", once its server has uploaded a snapshot" } else { "" };
+    format!(
+        "timeline {}{whose} {has}. To get them, restore to another directory with `--timeline \
+         {}`{when}",
+        name(other),
+        other.timeline
+    )
 }
 
 pub(super) fn ambiguous<T>(why: &str, among: &[&History]) -> Result<T> {
@@ -30,7 +57,7 @@ pub(super) fn ambiguous<T>(why: &str, among: &[&History]) -> Result<T> {
 }
 
 impl Overview {
-    fn find(&self, timeline: Timeline) -> Option<&History> {
+    pub(super) fn find(&self, timeline: Timeline) -> Option<&History> {
         self.histories.iter().find(|history| history.timeline == timeline)
     }
 
@@ -101,26 +128,19 @@ impl Overview {
             && spans.any(|it| it.timeline == other.timeline && Some(it.end) >= end)
     }
 
-    /// Names the timelines that had begun by a time, and have writes that `chosen` may lack.
-    pub(super) fn passed_over(&self, chosen: &History, time_ms: u64) -> Vec<String> {
-        let others = self.histories.iter().rev().filter(|it| {
-            it.timeline != chosen.timeline
-                && it.by_bucket_clock(it.started_ms) <= time_ms
-                && it.changed_ms > 0
-                && !self.includes(chosen, it)
+    /// Names every timeline that may have writes which `chosen` lacks. Only links rule that out.
+    /// Clocks decide the order and the wording, and frame numbers of two timelines are unrelated.
+    pub(super) fn passed_over(&self, chosen: Timeline) -> Vec<String> {
+        let Some(chosen) = self.find(chosen) else { return Vec::new() };
+        let mut others: Vec<_> = self.histories.iter().rev().collect();
+        others.retain(|it| {
+            it.timeline != chosen.timeline && !it.is_unchanged() && !self.includes(chosen, it)
         });
-        let mut notes: Vec<String> = others
-            .map(|other| {
-                let what = if other.is_copy() { ", a copy's," } else { "" };
-                let name = name(other);
-                format!(
-                    "timeline {name}{what} has writes that this may lack; --timeline chooses it"
-                )
-            })
-            .collect();
+        others.sort_by_key(|it| Reverse(it.by_bucket_clock(it.changed_ms.max(it.started_ms))));
+        let mut notes: Vec<String> = others.iter().map(|other| note(other, chosen)).collect();
         if notes.len() > MAX_NAMED {
             let more = notes.split_off(MAX_NAMED).len();
-            notes.push(format!("{more} older timelines have such writes too; see --list"));
+            notes.push(format!("{more} more timelines may have such writes too; see --list"));
         }
         notes
     }

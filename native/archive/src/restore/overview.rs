@@ -65,6 +65,8 @@ pub struct History {
     pub(super) skews: Vec<Skew>,
     /// A frame that it is known to have had, or 0.
     pub(super) known_frame: u64,
+    /// Whether the header of its last chunk cannot be read.
+    pub(super) has_corrupt_end: bool,
 }
 
 /// The timelines that are not empty, from the oldest to the newest.
@@ -123,12 +125,14 @@ fn spans_of(folder: &Folder, id: SnapshotId) -> Result<Option<Vec<Span>>> {
 }
 
 /// The last chunk among `firsts`, which is in descending order. A chunk with a corrupt header
-/// counts with its first frame, so that a restore fails on it and names it.
-fn last_chunk(folder: &Folder, firsts: &[u64]) -> Result<Option<ChunkHeader>> {
+/// counts with its first frame, so that a restore fails on it and names it. Also returns whether
+/// that is the case.
+fn last_chunk(folder: &Folder, firsts: &[u64]) -> Result<Option<(ChunkHeader, bool)>> {
     let Some(reached) = firsts.first().map(|first| first + 1) else { return Ok(None) };
     let mut chunk = folder.last_intact_chunk(firsts)?.unwrap_or_default();
+    let is_corrupt = chunk.to.frame < reached;
     chunk.to.frame = chunk.to.frame.max(reached);
-    Ok(Some(chunk))
+    Ok(Some((chunk, is_corrupt)))
 }
 
 impl History {
@@ -147,9 +151,12 @@ impl History {
         let mut before = later.last().map_or(newest, |(first, _)| *first);
         let (mut windows, mut left) = (Vec::new(), &snapshots[..]);
         let (mut last, mut changed_ms) = (None, 0);
+        let mut has_corrupt_end = None;
         // From run to run, backwards.
         loop {
-            let chunk = last_chunk(folder, &folder.chunks_before(before, 4)?)?;
+            let (chunk, is_corrupt) =
+                last_chunk(folder, &folder.chunks_before(before, 4)?)?.unzip();
+            has_corrupt_end = has_corrupt_end.or(is_corrupt);
             let (run, end) = chunk.map_or((0, 0), |chunk| (chunk.run, chunk.to.frame));
             last = last.or(chunk.map(|_| end));
             changed_ms = changed_ms.max(chunk.map_or(0, |chunk| chunk.changed_ms));
@@ -181,6 +188,7 @@ impl History {
             spans,
             skews: folder.skews()?,
             known_frame: 0,
+            has_corrupt_end: has_corrupt_end == Some(true),
         })
     }
 
@@ -191,6 +199,16 @@ impl History {
         let skew = self.skews.iter().rfind(|it| it.server_ms <= time_ms);
         let skew = skew.filter(|it| it.bucket_ms < it.server_ms || time_ms < it.bucket_ms);
         skew.map_or(time_ms, |skew| skew.convert(time_ms))
+    }
+
+    /// Whether it is known to have no writes but its parent's. `changed_ms` alone does not show
+    /// that: it misses the writes that are only in a snapshot.
+    pub(super) fn is_unchanged(&self) -> bool {
+        let is_all_logged = match (&self.windows[..], self.spans.last()) {
+            ([window], Some(link)) => window.first_frame + 1 == link.end,
+            _ => false,
+        };
+        is_all_logged && self.changed_ms == 0 && !self.awaits_snapshot && !self.has_corrupt_end
     }
 
     /// Whether it is restored only by name.

@@ -38,16 +38,19 @@ pub(super) fn plan_for(
     timeline: Option<Timeline>,
     target: Target,
 ) -> Result<Plan> {
-    let mut overview = Overview::read(archive)?;
-    if let Some(timeline) = timeline {
-        overview.histories.retain(|history| history.timeline == timeline);
-        overview.owners = Owners::default();
-        match overview.histories.first_mut() {
-            Some(history) => history.ownership = Ownership::Owner,
-            None => return refuse(format!("the archive has no timeline {timeline}; see --list")),
+    let overview = Overview::read(archive)?;
+    let mut plan = match timeline {
+        None => plan(&overview, target, false)?,
+        Some(timeline) => {
+            let Some(named) = overview.find(timeline) else {
+                return refuse(format!("the archive has no timeline {timeline}; see --list"));
+            };
+            let histories = vec![History { ownership: Ownership::Owner, ..named.clone() }];
+            plan(&Overview { histories, owners: Owners::default() }, target, true)?
         }
-    }
-    plan(&overview, target, timeline.is_some())
+    };
+    plan.notes.extend(overview.passed_over(plan.timeline));
+    Ok(plan)
 }
 
 fn plan(overview: &Overview, target: Target, is_named: bool) -> Result<Plan> {
@@ -60,15 +63,9 @@ fn plan(overview: &Overview, target: Target, is_named: bool) -> Result<Plan> {
                 .into(),
         });
     }
-    let in_current = |time_ms, plan_in: &dyn Fn(&History) -> Result<Plan>| {
-        let chosen = overview.current(time_ms)?;
-        let mut plan = plan_in(chosen)?;
-        plan.notes.extend(overview.passed_over(chosen, time_ms));
-        Ok(plan)
-    };
     match target {
-        Target::Latest => in_current(u64::MAX, &latest),
-        Target::Time(time_ms) => in_current(time_ms, &|history| at_time(history, time_ms)),
+        Target::Latest => latest(overview.current(u64::MAX)?),
+        Target::Time(time_ms) => at_time(overview.current(time_ms)?, time_ms),
         Target::Frame(frame) => {
             let eligible = overview.eligible();
             let mut having = eligible.clone();
@@ -223,7 +220,6 @@ fn before_flush(overview: &Overview) -> Result<Plan> {
         ));
     }
     plan.notes.push(format!("this is the state just before {what}"));
-    plan.notes.extend(overview.passed_over(history, u64::MAX));
     if flushes().count() > 1 {
         plan.notes.push("the archive has earlier flushes too; see --list".into());
     }

@@ -42,7 +42,7 @@ fn restore_during_retention(world: &mut World) {
         }
     });
     let (restored, state, _) = restored.expect("the lease holds");
-    assert!(restored.notes.is_empty() && world.has_had(&[(frame, state)]), "{restored:?}");
+    assert!(crate::world::is_clean(&restored) && world.has_had(&[(frame, state)]), "{restored:?}");
 }
 
 /// Writes more than the backlog, and compacts it.

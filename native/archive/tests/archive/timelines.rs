@@ -70,6 +70,44 @@ fn the_timeline_of_a_test_restore_is_skipped_and_named() {
 }
 
 #[test]
+fn newer_writes_of_another_timeline_are_named_with_every_option() {
+    let mut world = long_lived();
+    let before_ms = world.clock.now_ms();
+    world.run(2);
+    world.flush(0);
+    world.run(2);
+    let frame = histories(&world.archive()).expect("listed")[0].windows[0].last_frame;
+    world.add_restored(Target::Latest).expect("restored");
+    world.run(3);
+    write(&mut world, 1);
+    let remedy = format!("`--timeline {}`", world.timeline(1));
+    for target in
+        [Target::Latest, Target::Time(before_ms), Target::Frame(frame), Target::BeforeFlush]
+    {
+        for timeline in [None, Some(world.timeline(0))] {
+            let notes = world.restore_while(target, timeline, |_| {}).expect("restored").0.notes;
+            let is_named = |it: &String| it.contains("has newer writes") && it.contains(&remedy);
+            assert!(notes.iter().any(is_named), "{target:?} {timeline:?}: {notes:?}");
+        }
+    }
+}
+
+#[test]
+fn a_timeline_whose_writes_are_only_in_its_snapshot_is_named() {
+    let mut world = long_lived();
+    world.write(0, 9, Some((9, 10)));
+    let io = world.servers[0].io.copy_of_files();
+    world.servers.clear();
+    for name in [TIMELINE_FILE, ARCHIVE_MARKER] {
+        io.remove(&Path::new("/store").join(name)).expect("it exists");
+    }
+    world.add(io, BTreeMap::new());
+    world.run(5);
+    assert_ne!(world.restore(Target::Latest), world.restore_own(0));
+    assert_names(&notes(&mut world).concat(), &[world.timeline(0)]);
+}
+
+#[test]
 fn a_restore_that_takes_over_is_the_latest_and_the_old_timeline_expires() {
     let mut world = archived(World::single(1));
     let (old, before, before_ms) = (world.timeline(0), world.state(0), world.clock.now_ms());

@@ -88,6 +88,11 @@ pub fn archived(mut world: World) -> World {
     world
 }
 
+/// Whether a restore has no notes but those about the writes of other timelines.
+pub fn is_clean(restored: &Restored) -> bool {
+    restored.notes.iter().all(|note| note.contains("timeline") && note.contains("writes"))
+}
+
 pub fn options(io: &SimIo, clock: &Arc<ManualClock>) -> Options {
     let mut options = Options::new("/store", Arc::new(io.clone()));
     (options.segment_size, options.spaces, options.clock) = (SEGMENT, 1, Arc::clone(clock) as _);
@@ -701,7 +706,7 @@ impl World {
                         self.restore_while(Target::Frame(frame), Some(history.timeline), |_| {});
                     let (restored, state, _) =
                         restored.unwrap_or_else(|why| panic!("frame {frame}: {why}: {history:?}"));
-                    assert!(restored.frame == frame && restored.notes.is_empty(), "{restored:?}");
+                    assert!(restored.frame == frame && is_clean(&restored), "{restored:?}");
                     states.push((frame, state));
                 }
             }
