@@ -4,7 +4,7 @@ use std::io::Result;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use ferric_engine::io::{Backend, Io, OpenMode, PosixIo, open_backend};
+use ferric_engine::io::{Backend, Io, OpenMode, PosixIo, is_gvisor, open_backend};
 use ferric_load::Histogram;
 
 use super::finding::{Finding, Read};
@@ -35,10 +35,23 @@ pub(super) fn examine(data: &Path, backend: Option<&str>, read: Read<'_>) -> Vec
             finding.advise_if(usable < LOW_SPACE_BYTES, remedy)
         }
     });
-    [Some(io_uring(backend, read)), file_system(&dir, &mounts), space, Some(sync_time(&dir))]
-        .into_iter()
-        .flatten()
-        .collect()
+    let sandbox = is_gvisor().then(|| {
+        Finding::new("sandbox", "gVisor: locks end at the sandbox, and inode numbers change").advise(
+            "Nothing keeps a second container off this volume, and two would destroy the store.\n\
+             Stop the old container before you start another, or a tool in another.\n\
+             After `chown -R` or `chmod -R`, the data directory counts as a copy.",
+        )
+    });
+    [
+        Some(io_uring(backend, read)),
+        file_system(&dir, &mounts),
+        sandbox,
+        space,
+        Some(sync_time(&dir)),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 fn io_uring(backend: Option<&str>, read: Read<'_>) -> Finding {

@@ -19,6 +19,7 @@ mod open_files;
 mod posix;
 mod probe;
 pub mod sim;
+mod stamp;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(crate) mod uring;
 mod volume;
@@ -33,6 +34,7 @@ pub use mapping::Mapping;
 pub use open_files::OpenFiles;
 pub use posix::PosixIo;
 pub use probe::{Backend, UnknownBackend, open_backend};
+pub use stamp::{Stamp, is_gvisor};
 pub use volume::Volume;
 pub(crate) use write_queue::MAX_QUEUED_WRITES;
 pub use write_queue::{QueuedWrite, WriteQueue};
@@ -125,6 +127,21 @@ pub trait Io: Send + Sync + 'static {
     /// Distinguishes the file at `path` from its copies. By default all files are alike.
     fn identity(&self, _path: &Path) -> Result<FileIdentity> {
         Ok(FileIdentity::default())
+    }
+
+    /// Creates the stamp at `path`, unless it exists: an empty file that no copy is equal to.
+    fn create_stamp(&self, _path: &Path) -> Result<()> {
+        Ok(())
+    }
+
+    /// The stamp at `path`, if it exists and the file system tells it from its copies.
+    fn stamp(&self, _path: &Path) -> Result<Option<Stamp>> {
+        Ok(None)
+    }
+
+    /// Gives the file `to` the permissions of `from`.
+    fn copy_permissions(&self, _from: &Path, _to: &Path) -> Result<()> {
+        Ok(())
     }
 
     /// Makes a file system that frees the space of removed files lazily do so now.

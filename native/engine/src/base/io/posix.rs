@@ -85,6 +85,24 @@ impl Io for PosixIo {
         Ok(super::FileIdentity { inode: metadata.ino(), birth_ns, device: metadata.dev() })
     }
 
+    fn create_stamp(&self, path: &Path) -> Result<()> {
+        super::stamp::create(path)
+    }
+
+    fn stamp(&self, path: &Path) -> Result<Option<super::Stamp>> {
+        super::stamp::read(path)
+    }
+
+    fn copy_permissions(&self, from: &Path, to: &Path) -> Result<()> {
+        let wanted = fs::metadata(from)?.permissions();
+        // A file system with fixed permissions may refuse the call.
+        if fs::metadata(to)?.permissions() == wanted {
+            Ok(())
+        } else {
+            fs::set_permissions(to, wanted)
+        }
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
         fs::rename(from, to)
     }

@@ -105,6 +105,18 @@ impl Io for UringIo {
         PosixIo.identity(path)
     }
 
+    fn create_stamp(&self, path: &Path) -> Result<()> {
+        PosixIo.create_stamp(path)
+    }
+
+    fn stamp(&self, path: &Path) -> Result<Option<super::Stamp>> {
+        PosixIo.stamp(path)
+    }
+
+    fn copy_permissions(&self, from: &Path, to: &Path) -> Result<()> {
+        PosixIo.copy_permissions(from, to)
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
         PosixIo.rename(from, to)
     }

@@ -22,14 +22,14 @@ use super::client::Session;
 use super::former_prefixes::FormerPrefixes;
 use super::tier::{CloudTier, Failure};
 use crate::base::io::OpenMode;
-use crate::format::origin::{ARCHIVE_MARKER, TIER_MARKER};
+use crate::format::origin::{ARCHIVE_MARKER, STAMP_FILE, TIER_MARKER};
 use crate::format::record::u64_at;
 use crate::format::stub::{ObjectName, RANDOM_BITS, prefix};
 
 const FILE: &str = "TIER";
 const NEW_FILE: &str = "TIER.new";
 /// The files in a data directory that say what it owns in a bucket.
-pub const OWNERSHIP_FILES: [&str; 4] = [FILE, NEW_FILE, TIER_MARKER, ARCHIVE_MARKER];
+pub const OWNERSHIP_FILES: [&str; 5] = [FILE, NEW_FILE, TIER_MARKER, ARCHIVE_MARKER, STAMP_FILE];
 const MAGIC: u64 = u64::from_le_bytes(*b"FRCTIER2");
 /// Number of 64-bit words before the holds, and the maximum bytes read from the file.
 const FIXED_WORDS: usize = 7;
