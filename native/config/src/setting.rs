@@ -8,7 +8,7 @@ pub const PREFIX: &str = "FERRICSTORE_";
 /// What CONFIG SET does with a parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Changes it. CONFIG REWRITE saves the change, unless the setting is a secret.
+    /// Changes it. CONFIG REWRITE saves the change, but adds no secret in plain text to a file.
     Mutable,
     /// Changes it once the listeners have accepted the value. The change is not saved.
     Listener,

@@ -149,7 +149,7 @@ impl From<PeerTerm> for Peer {
     }
 }
 
-const NO_OTHER_VOTER: &str = "No other node can restore this store, and nothing was changed. \
+const NO_OTHER_VOTER: &str = "No other node can restore this store. \
     Salvage it or restore a backup; see docs/operations/cluster-repair.md";
 
 /// A kind of open error, for Elixir to act on, and its text.

@@ -1,11 +1,10 @@
 //! Copies of a single server's users and saved settings in its store.
 //!
 //! The server keeps them in files, and logs a copy whenever it saves or loads them. A point-in-time
-//! restore then finds the matching version in the store, and a server that has lost its ACL file
-//! does not start without a password. A cluster already logs them as its catalog.
+//! restore then finds the matching version in the store, and a server that has lost a file or a
+//! line does not start without a password. A cluster already logs them as its catalog.
 
 use std::borrow::Cow;
-use std::io::ErrorKind;
 
 use ferric_engine::{Access, Attachment, Engine, ReadError};
 use ferric_values::string;
@@ -14,14 +13,16 @@ use crate::node::catalog;
 use crate::node::context::Fault;
 use crate::node::server::Server;
 use crate::state::acl::File;
+use crate::state::config::Config;
 use crate::state::sidecars;
 
 /// The keys of the copies in the reserved key space.
 const USERS_KEY: &[u8] = b"copy of users";
 const SETTINGS_KEY: &[u8] = b"copy of settings";
+const PASSWORD_KEY: &[u8] = b"copy of password";
 
-/// Updates the copies from the files, if this is a single server. Without an archive, only the ACL
-/// file of the data directory has one.
+/// Updates the copies of a single server. Without an archive, only the ACL file of the data
+/// directory has a whole one. Of the other files, only what protects the default user is kept.
 ///
 /// # Errors
 /// The command has to be run again.
@@ -30,23 +31,24 @@ pub(crate) fn record_files(server: &Server, access: &mut Access<'_>) -> Result<(
     if options.node.is_some() {
         return Ok(());
     }
-    let users = server.acl().file();
+    let acl = server.acl();
     // The copy of a missing ACL file is kept for the next start.
-    if (is_archived || options.acl_file.is_none()) && users.exists() {
-        record_file(access, users, USERS_KEY)?;
+    if acl.file().exists() {
+        let is_whole = is_archived || options.acl_file.is_none();
+        let users = if is_whole { Some(acl.saved_text()) } else { acl.default_line() };
+        report(acl.file(), record(access, USERS_KEY, users.as_deref()))?;
     }
+    let settings = &server.node.settings;
+    let password = server.config().password_line();
+    report(settings, record(access, PASSWORD_KEY, password.as_deref().map(str::as_bytes)))?;
     if is_archived {
-        record_file(access, &server.node.settings, SETTINGS_KEY)?;
+        let text = settings.read_if_present().map_err(|error| format!("ERR {error}").into());
+        report(settings, text.and_then(|text| record(access, SETTINGS_KEY, text.as_deref())))?;
     }
     Ok(())
 }
 
-fn record_file(access: &mut Access<'_>, file: &File, key: &[u8]) -> Result<(), Fault> {
-    let recorded = match file.read() {
-        Ok(text) => record(access, key, Some(&text)),
-        Err(error) if error.kind() == ErrorKind::NotFound => record(access, key, None),
-        Err(error) => Err(format!("ERR {error}").into()),
-    };
+fn report(file: &File, recorded: Result<(), Fault>) -> Result<(), Fault> {
     match recorded {
         Err(Fault::Rerun(rerun)) => return Err(Fault::Rerun(rerun)),
         // The file itself is correct, and the next start tries again.
@@ -80,30 +82,86 @@ pub(crate) fn record_at_start(server: &Server) {
     }
 }
 
-/// Gives a single server without an ACL file the users that its store has: those of the cluster
-/// that it is from, or else the copy of that file. It would otherwise serve without a password.
+/// What a start has taken from the store, because its files had lost it.
+#[derive(Default)]
+pub(crate) struct Recovered {
+    /// The text of the missing ACL file.
+    users: Option<Vec<u8>>,
+    pub warnings: Vec<String>,
+}
+
+impl Recovered {
+    /// Logs the warnings, and writes the missing ACL file.
+    ///
+    /// # Errors
+    /// It cannot be written.
+    pub(crate) fn finish(self, file: &File) -> Result<(), String> {
+        self.warnings.iter().for_each(|warning| log::warn!("{warning}"));
+        let written = self.users.map_or(Ok(()), |users| file.write(&users));
+        written.map_err(|error| format!("cannot restore {}: {error}", file.path().display()))
+    }
+}
+
+/// Completes `config`, which a start has read from its files, with what those have lost. The store
+/// has that in its copies, or in the catalog of the cluster that it is from. Writes nothing.
 ///
 /// # Errors
-/// The store has users that cannot be read or saved.
-pub(crate) fn restore_missing_users(server: &Server) -> Result<(), String> {
-    let file = server.acl().file();
-    if file.exists() {
-        return Ok(());
+/// The store may have users or a password that are needed and cannot be read.
+pub(crate) fn recover(config: &Config, engine: &Engine) -> Result<Recovered, String> {
+    let mut recovered = Recovered::default();
+    let catalog = stored_catalog(engine);
+    // A node needs the copies only for the single server's store that its cluster begins with.
+    if config.options().node.is_some() && catalog != Ok(None) {
+        return Ok(recovered);
     }
-    let path = file.path().display();
-    let failed = |why: String| {
-        format!(
-            "cannot restore this store's users: {why}. To start with other users, create {path}"
-        )
-    };
-    let Some(users) = stored_users(server.engine()).map_err(failed)? else { return Ok(()) };
-    let password = server.config().options().password.as_deref().unwrap_or_default();
-    server.acl().restore_file(&users, password).map_err(failed)?;
-    log::warn!(
-        "{path} was missing, and has been restored from the store. To remove all users, empty the \
-         file and restart"
-    );
-    Ok(())
+    let acl = config.acl();
+    let path = acl.file().path().display();
+    let is_missing = !acl.file().exists();
+    let was_open = acl.is_wide_open();
+    if is_missing || !acl.defines_default() {
+        let failed = |why: String| {
+            format!(
+                "cannot restore this store's users: {why}. To start with other users, create \
+                 {path} with a line for the user default"
+            )
+        };
+        let users = match stored_users(engine) {
+            Err(_) if !is_missing && !was_open => None,
+            users => users.map_err(failed)?,
+        };
+        users.iter().try_for_each(|users| config.recover_users(users)).map_err(failed)?;
+        if is_missing && users.is_some() {
+            recovered.users = users;
+            recovered.warnings.push(format!("{path} was missing, and is restored from the store"));
+        } else if was_open && !acl.is_wide_open() {
+            recovered.warnings.push(format!(
+                "{path} no longer defines the user default, which keeps its last rules and \
+                 passwords. To open the server, add the line `user default on nopass ~* &* +@all`"
+            ));
+        }
+    }
+    if config.password_line().is_none() && !matches!(catalog, Ok(Some(_))) {
+        let line = read(engine, PASSWORD_KEY);
+        match line.and_then(|line| line.map_or(Ok(false), |it| config.recover_password(&it))) {
+            Ok(true) => recovered.warnings.push(format!(
+                "{} no longer has the password, which stays in effect. To remove it, run `CONFIG \
+                 SET requirepass \"\"` and `CONFIG REWRITE`",
+                sidecars::SETTINGS
+            )),
+            Err(why) if !acl.is_closed() => {
+                return Err(format!(
+                    "cannot restore this store's password: {why}. Set FERRICSTORE_PASSWORD"
+                ));
+            }
+            Ok(false) | Err(_) => {}
+        }
+    }
+    Ok(recovered)
+}
+
+/// The encoded catalog, if the store has one.
+pub(crate) fn stored_catalog(engine: &Engine) -> Result<Option<Vec<u8>>, String> {
+    read(engine, catalog::KEY)
 }
 
 fn stored_users(engine: &Engine) -> Result<Option<Vec<u8>>, String> {
@@ -126,7 +184,7 @@ pub(crate) fn stored_files(engine: &Engine) -> Result<Vec<Attachment>, String> {
 /// The files that correspond to a cluster's catalog, if the store has one.
 fn catalog_files(engine: &Engine) -> Result<Option<Vec<Attachment>>, String> {
     let corrupt = || "the cluster's users and settings are corrupt".to_owned();
-    read(engine, catalog::KEY)?.map(|it| catalog::files_of(&it).ok_or_else(corrupt)).transpose()
+    stored_catalog(engine)?.map(|it| catalog::files_of(&it).ok_or_else(corrupt)).transpose()
 }
 
 fn read(engine: &Engine, name: &[u8]) -> Result<Option<Vec<u8>>, String> {

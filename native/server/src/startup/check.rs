@@ -5,13 +5,20 @@ use std::sync::Arc;
 
 use ferric_config::{Environment, Settings, Value};
 use ferric_engine::io::PosixIo;
+use ferric_engine::{OpenError, Options, ReadOnlyStore};
 
 use crate::base::options::ServerOptions;
+use crate::node::catalog;
+use crate::node::file_copies::{recover, stored_catalog};
+use crate::node::opening::for_values;
 use crate::startup::disabled;
-use crate::state::acl::{File, open_users};
+use crate::state::acl::File;
 use crate::state::config::Config;
 use crate::state::config::bindings::{self, Binding};
 use crate::state::sidecars;
+
+/// Memory for reading a store, besides its index.
+const STORE_MEMORY_BYTES: u64 = 64 << 20;
 
 /// The settings in effect after a start, with the users file and CONFIG REWRITE's file applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +52,100 @@ pub fn load(env: &Environment) -> Result<Settings, String> {
 /// # Errors
 /// The error that the start would fail with.
 pub fn dry_run(settings: &Settings) -> Result<Effective, String> {
+    configure(settings).map(|config| Effective::of(&config))
+}
+
+/// Like [`dry_run`], but also reads the store in `store_dir` if that may decide who has access.
+/// Also returns the warnings about access that the start would log.
+///
+/// # Errors
+/// The error that the start would fail with.
+pub fn dry_run_with_store(
+    settings: &Settings,
+    store_dir: &Path,
+) -> Result<(Effective, Vec<String>), String> {
+    let config = configure(settings)?;
+    let is_node = settings.cluster.is_some();
+    let mut warnings = Vec::new();
+    match (is_node || !config.acl().is_closed()).then(|| open_read_only(settings, store_dir)) {
+        // A running server reports its access itself.
+        None | Some(Ok(None) | Err(OpenError::Locked(_))) => {}
+        Some(Err(error @ OpenError::Corrupt { .. })) if !is_node => return Err(error.to_string()),
+        Some(Err(_)) if has_cloud_tier(settings) => warnings.push(
+            "a store with a cloud tier is not read, so a password in it is not considered".into(),
+        ),
+        Some(Err(error)) => {
+            warnings.push(format!("a password in the store is not considered: {error}"))
+        }
+        Some(Ok(Some(store))) => {
+            warnings = recover(&config, store.0.engine())?.warnings;
+            if is_node && let Some(stored) = stored_catalog(store.0.engine()).transpose() {
+                let record = Path::new(&config.options().data_dir).join(sidecars::STARTUP);
+                let record = std::fs::read(record).unwrap_or_default();
+                if stored.ok().and_then(|it| catalog::predict(&config, &it, &record)).is_none() {
+                    warnings.push("the cluster's users cannot be read on this node".into());
+                }
+            }
+        }
+    }
+    warnings.extend(config.acl().open_access_warning());
+    Ok((Effective::of(&config), warnings))
+}
+
+/// Checks a node that is about to move a single server's store into its subdirectory. If its start
+/// were refused after that, a single server could no longer use the directory either.
+///
+/// # Errors
+/// The error that the start would fail with.
+pub fn check_conversion(settings: &Settings) -> Result<(), String> {
+    let dir = Path::new(settings.get("data-dir").text().unwrap_or_default());
+    if settings.cluster.is_none() || !has_store(dir) {
+        return Ok(());
+    }
+    let config = configure(settings)?;
+    match open_read_only(settings, dir) {
+        Ok(Some(store)) => recover(&config, store.0.engine()).map(drop),
+        Err(error @ OpenError::Corrupt { .. }) => Err(format!(
+            "{error}. Nothing was changed. Run `ferricstore check {}`, and then salvage the store \
+             or use a backup",
+            dir.display()
+        )),
+        Err(OpenError::Config(why)) if !has_cloud_tier(settings) => Err(why),
+        // The node reports these itself, or can read what is in the cloud tier.
+        Ok(None) | Err(_) => Ok(()),
+    }
+}
+
+fn has_store(dir: &Path) -> bool {
+    dir.join("STORE").exists()
+}
+
+fn has_cloud_tier(settings: &Settings) -> bool {
+    settings.cloud_tier().is_ok_and(|tier| tier.is_some())
+}
+
+/// A store whose lock is free once this is dropped, so that the next check can open it.
+struct OpenStore(ReadOnlyStore);
+
+impl Drop for OpenStore {
+    fn drop(&mut self) {
+        // Nothing was written, so nothing can be lost.
+        let _ = self.0.engine().close();
+    }
+}
+
+/// `None` if `dir` has no store. It gets no cloud tier, which could claim its prefix.
+fn open_read_only(settings: &Settings, dir: &Path) -> Result<Option<OpenStore>, OpenError> {
+    let cores = || ferric_runtime::thread::parallelism() as u16;
+    let mut options = Options::new(dir, Arc::new(PosixIo));
+    options.shards =
+        settings.get("shard-count").integer().filter(|it| *it > 0).unwrap_or_else(cores);
+    options.max_memory = STORE_MEMORY_BYTES;
+    let options = for_values(options, settings.get("databases").integer().unwrap_or_default());
+    has_store(dir).then(|| ReadOnlyStore::open(options).map(OpenStore)).transpose()
+}
+
+fn configure(settings: &Settings) -> Result<Config, String> {
     let text = |name| settings.get(name).text();
     let data_dir = Path::new(text("data-dir").unwrap_or_default());
     let options = ServerOptions {
@@ -53,21 +154,16 @@ pub fn dry_run(settings: &Settings) -> Result<Effective, String> {
         max_clients: settings.get("maxclients").integer().unwrap_or_default(),
         protected_mode: *settings.get("protected-mode") == Value::Bool(true),
         parameters: settings.parameters.clone(),
+        data_dir: text("data-dir").unwrap_or_default().to_owned(),
+        node: settings.cluster.as_ref().map(|_| String::new()),
+        s3: settings.s3_options()?,
         ..ServerOptions::default()
     };
     disabled(settings.get("disabled-commands").list())
         .map_err(|why| format!("FERRICSTORE_DISABLED_COMMANDS: {why}"))?;
-    let of_archive = ServerOptions {
-        data_dir: text("data-dir").unwrap_or_default().to_owned(),
-        node: settings.cluster.as_ref().map(|_| String::new()),
-        s3: settings.s3_options()?,
-        ..options.clone()
-    };
-    crate::state::archive::Archiving::configure(&of_archive, Arc::new(PosixIo), data_dir)?;
-    let acl = open_users(Arc::new(PosixIo), data_dir.join(sidecars::USERS), &options)?;
-    let config = Config::new(options, Arc::clone(&acl))?;
-    config.restore(&File::new(Arc::new(PosixIo), data_dir.join(sidecars::SETTINGS)))?;
-    Ok(Effective::of(&config))
+    crate::state::archive::Archiving::configure(&options, Arc::new(PosixIo), data_dir)?;
+    let file = File::new(Arc::new(PosixIo), data_dir.join(sidecars::SETTINGS));
+    Config::read(&options, data_dir.join(sidecars::USERS), &file)
 }
 
 impl Effective {
@@ -100,7 +196,10 @@ pub fn check_parameter(name: &str, value: &str) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
+    use ferric_test_support::TempDir;
+
     use super::*;
+    use crate::node::server::Server;
 
     fn start(variables: &[(&str, &str)]) -> Result<Effective, String> {
         let all = [("DATA_DIR", "/none")].iter().chain(variables);
@@ -133,6 +232,63 @@ mod tests {
             assert!(start(&[variable]).expect_err(why).contains(why), "{variable:?}");
         }
         assert_eq!(check_parameter("save", "1"), Err("Invalid save parameters".to_owned()));
+    }
+
+    /// A directory whose server has run with this ACL file.
+    fn stopped_store(users: &str) -> TempDir {
+        let dir = TempDir::new();
+        std::fs::write(dir.path().join(sidecars::USERS), users).expect("written");
+        let mut options = Options::new(dir.path(), Arc::new(PosixIo));
+        options.segment_size = 1 << 20;
+        let server = Server::open(options, ServerOptions::default()).expect("opened");
+        server.engine().close().expect("closed");
+        dir
+    }
+
+    fn settings_in(dir: &TempDir, variables: &[(&str, &str)]) -> Settings {
+        let dir = [("DATA_DIR", dir.path().to_str().expect("text"))];
+        let all = dir.iter().chain(variables);
+        let all = all.map(|(name, value)| (format!("FERRICSTORE_{name}"), (*value).to_owned()));
+        load(&Environment::new(all)).expect("valid")
+    }
+
+    #[test]
+    fn a_dry_run_with_the_store_judges_an_emptied_acl_file_as_a_start_does() {
+        for (users, needs_login, warning) in [
+            ("", false, "is empty, so the server is open"),
+            ("user default off", true, "keeps its"),
+        ] {
+            let dir = stopped_store(users);
+            std::fs::write(dir.path().join(sidecars::USERS), "").expect("written");
+            let (effective, warnings) =
+                dry_run_with_store(&settings_in(&dir, &[]), dir.path()).expect("starts");
+            assert!(effective.needs_login == needs_login && warnings[0].contains(warning));
+        }
+    }
+
+    #[test]
+    fn a_conversion_is_refused_in_advance_for_damage_and_for_wrong_settings() {
+        for (name, cause) in [(sidecars::SETTINGS, "line 1"), ("segment-", "damaged data")] {
+            let dir = stopped_store("user default off");
+            std::fs::write(dir.path().join(sidecars::SETTINGS), "").expect("written");
+            let node = "a@127.0.0.1";
+            let settings = settings_in(
+                &dir,
+                &[
+                    ("NODE_NAME", node),
+                    ("CLUSTER_NODES", node),
+                    ("COOKIE", "made-up-for-this-test"),
+                ],
+            );
+            assert_eq!(check_conversion(&settings), Ok(()));
+            for file in std::fs::read_dir(dir.path()).expect("listed").flatten() {
+                if file.file_name().to_string_lossy().starts_with(name) {
+                    std::fs::write(file.path(), "nonsense").expect("written");
+                }
+            }
+            let error = check_conversion(&settings).expect_err("refused");
+            assert!(error.contains(cause), "{error}");
+        }
     }
 
     #[test]

@@ -20,13 +20,13 @@ use crate::features::{archive, search};
 use crate::node::catalog::copied::copy_catalog_after_outage;
 use crate::node::catalog::libraries::copy_libraries_after_outage;
 use crate::node::catalog::node::{discard_catalog, lead_catalog};
-use crate::node::file_copies::{record_at_start, restore_missing_users};
+use crate::node::file_copies::{record_at_start, recover};
 use crate::node::min_replicas::warn_if_replicas_are_required;
 use crate::node::observer::KeyspaceObserver;
 use crate::node::opening::{Opening, open_engine};
 use crate::node::seams::Seams;
 use crate::node::server::{Node, Server};
-use crate::state::acl::{CommandSet, File, open_users};
+use crate::state::acl::{CommandSet, File};
 use crate::state::archive::Archiving;
 use crate::state::config::Config;
 use crate::state::sidecars;
@@ -43,36 +43,43 @@ impl Server {
         let data_dir: PathBuf = sidecar(&engine, &options, "").components().collect();
         let archiving = Archiving::configure(&options, Arc::clone(&engine.io), &data_dir)
             .map_err(OpenError::Config)?;
-        archive::before_opening(archiving.as_ref(), &engine, &data_dir)
-            .map_err(OpenError::Config)?;
-        archiving.iter().for_each(|archiving| archiving.prepare(&mut engine));
         let users = sidecar(&engine, &options, sidecars::USERS);
-        let acl = open_users(Arc::clone(&engine.io), users, &options).map_err(OpenError::Config)?;
         let file = |name| File::new(Arc::clone(&engine.io), sidecar(&engine, &options, name));
         let files = (file(sidecars::SETTINGS), file(sidecars::STARTUP));
+        let read_config =
+            || Config::read(&options, users.clone(), &files.0).map_err(OpenError::Config);
+        // A restore changes the directory and the archive's owner, and may bring other files.
+        if archiving.as_ref().is_some_and(|it| it.restores)
+            && options.acl_file.as_ref() != Some(&users)
+        {
+            read_config()?;
+        }
+        archive::before_opening(archiving.as_ref(), &engine, &data_dir)
+            .map_err(OpenError::Config)?;
+        let config = read_config()?;
+        let acl = Arc::clone(config.acl());
+        archiving.iter().for_each(|archiving| archiving.prepare(&mut engine));
         let is_single = engine.replication.is_none();
-        let config = Config::new(options, Arc::clone(&acl)).map_err(OpenError::Config)?;
         let observer = KeyspaceObserver::new(config);
         measure_runtime();
         let seams = seams();
         let (engine, search) = open_engine(engine, &observer, &files.0, seams.run_indexer)?;
         let node = Node::new(observer, acl, disabled, files, archiving, seams);
         let server = Server::new(Arc::new(node), engine, Opening::new(0, Some(search)));
+        let recovered = recover(server.config(), server.engine()).map_err(OpenError::Config)?;
+        server.restore_functions()?;
+        recovered.finish(server.acl().file()).map_err(OpenError::Config)?;
         remove_unfinished_exports(&server);
         if is_single {
-            // Before the saved settings, which may change the password.
-            restore_missing_users(&server).map_err(OpenError::Config)?;
-        }
-        server.config().restore(&server.node.settings).map_err(OpenError::Config)?;
-        server.restore_functions()?;
-        if is_single {
+            // Before the catalog goes, and before the first snapshot, so that every restore has the
+            // users.
+            record_at_start(&server);
             discard_catalog(&server);
             warn_if_replicas_are_required(&server);
             server.acl().warn_of_open_access();
         }
         start_archiving(&server).map_err(OpenError::Config)?;
         if is_single {
-            record_at_start(&server);
             open_group_alone(&server).map_err(OpenError::Config)?;
         }
         Ok(server)

@@ -4,4 +4,5 @@ mod commands;
 mod cursors;
 mod older_store;
 mod redis_versions;
+mod restarts;
 mod security;

@@ -71,8 +71,10 @@ fn examine(mut arguments: Vec<String>, findings: &mut Vec<Finding>) -> Result<()
     let is_own = is_complete || server.as_ref().is_some_and(|it| !it.differences(&env).is_empty());
     let env = running::choose(env, server, (is_complete, current), findings);
     let running_env = is_running.then(|| env.clone());
-    let (settings, effective) = start::examine(env, &notes, findings)?;
-    let effective = current.filter(|_| !is_own).unwrap_or(effective);
+    let current = current.filter(|_| !is_own);
+    let is_closed = current.is_some_and(|it| it.needs_login);
+    let (settings, effective) = start::examine(env, &notes, is_closed, findings)?;
+    let effective = current.unwrap_or(effective);
     let read = Os::read_system_file;
     let data = Path::new(settings.get("data-dir").text().unwrap_or_default());
     let cores = std::thread::available_parallelism().map_or(1, usize::from);

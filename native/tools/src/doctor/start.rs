@@ -6,13 +6,15 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use ferric_config::{Environment, Settings, Value};
+use ferric_consensus::member::store_dir;
+use ferric_engine::io::PosixIo;
 use ferric_server::config::startup::{self, Effective};
 
 use super::finding::Finding;
 use crate::platform::{Os, Platform};
 
 pub(super) fn refused(why: String) -> Finding {
-    Finding::new("settings", why).problem("The server would not start. Correct the setting.")
+    Finding::new("settings", why).problem("The server would not start. Correct the cause.")
 }
 
 /// The settings that a start with these variables would use. `notes` are warnings about its
@@ -20,10 +22,13 @@ pub(super) fn refused(why: String) -> Finding {
 pub(super) fn examine(
     env: Environment,
     notes: &[String],
+    is_running_closed: bool,
     findings: &mut Vec<Finding>,
 ) -> Result<(Settings, Effective), Finding> {
     let settings = startup::load(&env).map_err(refused)?;
-    let effective = startup::dry_run(&settings).map_err(refused)?;
+    let store = store_dir(&PosixIo, Path::new(settings.get("data-dir").text().unwrap_or_default()));
+    startup::check_conversion(&settings).map_err(refused)?;
+    let (effective, warnings) = startup::dry_run_with_store(&settings, &store).map_err(refused)?;
     let errors = [addresses(&settings), files(&settings), group(&settings), tls(&settings, &env)];
     if errors.iter().all(Result::is_ok) {
         findings.push(Finding::new("settings", "valid"));
@@ -31,6 +36,9 @@ pub(super) fn examine(
     findings.extend(errors.into_iter().filter_map(Result::err).map(refused));
     let remarks = notes.iter().chain(&settings.warnings);
     findings.extend(remarks.map(|remark| Finding::new("settings", remark).advise("")));
+    // The store of a running server cannot be read, and it keeps a password that a file has lost.
+    let warnings = warnings.iter().filter(|_| !is_running_closed);
+    findings.extend(warnings.map(|warning| Finding::new("users", warning).advise("")));
     Ok((settings, effective))
 }
 

@@ -94,6 +94,7 @@ fn script(command: &str, arguments: &[String], mut env: Environment) -> Result<S
     }
     if STARTING.contains(&command) {
         let settings = startup::load(&env)?;
+        startup::check_conversion(&settings)?;
         notes.iter().for_each(|note| report(&format!("FerricStore: {note}")));
         let replaced: BTreeMap<_, _> = variables.keys().map(|it| (it, given.raw(it))).collect();
         let replaced = serde_json::to_string(&replaced).map_err(|error| error.to_string())?;

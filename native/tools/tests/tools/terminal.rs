@@ -228,6 +228,7 @@ fn doctor_reports_settings_that_lose_or_expose_data() {
         (&[open, ("BIND", "127.0.0.1, -::1")], "ok       protected mode"),
         (&[("DURABILITY", "asink")], "PROBLEM  settings        FERRICSTORE_DURABILITY is"),
         (&[("ACL_FILE", "/none/users.acl")], "PROBLEM  settings        Error loading ACLs"),
+        (&[("ACL_FILE", "/dev/null")], "advice   users           the ACL file /dev/null is empty"),
         (&[("AUDIT", "/none/audit")], "PROBLEM  settings        audit:"),
         (&[("UNIX_SOCKET", "/s"), ("UNIX_SOCKET_GROUP", "no such")], "no such is not a group"),
         (&[("BIND", "192.0.2.1")], "PROBLEM  settings        bind: cannot listen"),

@@ -72,7 +72,7 @@ fn load(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         catalog::load_users(ctx, refusal)?;
     } else {
         let _changing = server.node.catalog.begin_local_change()?;
-        server.acl().load(&server.config().password()).map_err(refusal)?;
+        server.acl().load(&server.config().required_password()).map_err(refusal)?;
         catalog::warn_of_local_change(server, "ACL LOAD");
         catalog::note_saved_users(server);
         disconnect_removed(ctx);
@@ -93,6 +93,11 @@ fn save(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let acl = ctx.caller.server.acl();
     let path = acl.file().path().display();
     acl.save().map_err(|error| format!("ERR writing the users to {path}: {error}"))?;
+    let server = ctx.caller.server;
+    if !has_catalog(server) {
+        let updated = server.config().update_saved_password(&server.node.settings);
+        updated.map_err(|why| format!("ERR saving the password of the user default: {why}"))?;
+    }
     catalog::note_saved_users(ctx.caller.server);
     crate::node::file_copies::record_files(ctx.caller.server, ctx.access)?;
     ctx.reply.ok();

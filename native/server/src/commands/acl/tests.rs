@@ -121,7 +121,7 @@ fn subscribers_are_disconnected_when_their_channel_is_revoked() {
 }
 
 #[test]
-fn a_deleted_acl_file_is_restored_and_an_emptied_one_is_not() {
+fn a_deleted_acl_file_is_restored_and_an_emptied_one_keeps_only_the_default_user() {
     let remove_and_reopen = |fixture: Fixture| {
         let file = fixture.server.acl().file();
         file.io().remove(file.path()).expect("removed");
@@ -139,7 +139,7 @@ fn a_deleted_acl_file_is_restored_and_an_emptied_one_is_not() {
 
     fixture.server.acl().file().write(b"").expect("written");
     let fixture = remove_and_reopen(fixture.reopened(ServerOptions::default()));
-    assert!(!fixture.server.acl().is_closed());
+    assert!(fixture.server.acl().is_closed() && fixture.server.acl().find(b"edited").is_none());
 }
 
 #[test]

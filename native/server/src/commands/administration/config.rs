@@ -9,6 +9,7 @@ use ferric_values::pattern::{self, is_option};
 use crate::base::clock::steady_ms;
 use crate::commands::replicaof::store_login;
 use crate::node::catalog::changes as catalog;
+use crate::node::catalog::has_catalog;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, external_counters};
 
 pub(crate) const HANDLERS: Handlers = &[
@@ -140,9 +141,12 @@ fn resetstat(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 
 fn rewrite(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let server = ctx.caller.server;
-    let saved = server.node.settings.write(server.config().changes().as_bytes());
+    let saved = server.config().rewrite(&server.node.settings, !has_catalog(server));
     saved.map_err(|error| format!("ERR Rewriting config file: {error}"))?;
     catalog::note_saved_settings(server);
+    if !has_catalog(server) {
+        catalog::note_saved_users(server);
+    }
     crate::node::file_copies::record_files(server, ctx.access)?;
     ctx.reply.ok();
     Ok(())

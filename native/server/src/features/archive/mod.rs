@@ -25,8 +25,6 @@ const ATTACH_POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) fn start_archiving(server: &Server) -> Result<(), String> {
     let Some(archiving) = server.archiving() else { return Ok(()) };
     archiving.attach(server.engine())?;
-    // Before the first snapshot, so that every restore has the users.
-    crate::node::file_copies::record_at_start(server);
     log::info!("archiving to {}", archiving.location);
     archiving.archiver().start().map_err(|error| format!("cannot start the archiver: {error}"))
 }

@@ -63,7 +63,8 @@ pub(super) fn user(items: &Items, name: &[u8]) -> Option<User> {
 pub(super) fn capture(acl: &Acl, config: &Config) -> Items {
     let users = acl.users();
     let mut items: Items = users.iter().flat_map(|it| of_user(it.name(), &it.user())).collect();
-    items.extend(password_rule(&config.password()).map(|rule| (REQUIREPASS.to_vec(), rule)));
+    let required = config.required_password();
+    items.extend((!required.is_empty()).then(|| (REQUIREPASS.to_vec(), required)));
     let settings = config.cluster_wide_changes();
     items.extend(settings.map(|(parameter, value)| (setting_name(parameter), value)));
     items

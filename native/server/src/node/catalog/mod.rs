@@ -41,7 +41,7 @@ pub(crate) use contents::Catalog;
 pub use contents::Items;
 pub(crate) use libraries::PeerLibraries;
 pub use node::{adopt_catalog, follow_catalog};
-pub(crate) use node::{explain, files_of};
+pub(crate) use node::{explain, files_of, predict};
 
 pub(crate) const KEY: &[u8] = b"catalog";
 /// Maximum size of the encoded catalog. Every change rewrites all of it.

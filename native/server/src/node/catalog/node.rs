@@ -12,7 +12,7 @@ use ferric_runtime::thread;
 use super::contents::{Catalog, Items};
 use super::copied::copies_catalog;
 use super::pushed::follows_pushed_catalog;
-use super::startup::{RESTORED, Record};
+use super::startup::{RESTORED, Record, Sources};
 use super::{
     KEY, Stored, UNREADABLE, catalog_items, disconnect_revoked, has_catalog, items, read_catalog,
     write_catalog,
@@ -21,7 +21,6 @@ use crate::base::clock::{wall_clock_us, with_steady_clock};
 use crate::node::context::{Fault, Rerun};
 use crate::node::opening::Current;
 use crate::node::server::Server;
-use crate::state::acl::open_users;
 use crate::state::config::Config;
 use crate::state::sidecars;
 
@@ -91,13 +90,14 @@ pub fn follow_catalog(server: &Arc<Server>) {
 /// Compares the configuration with that of the last start, and installs the catalog.
 pub(super) fn open_catalog(server: &Server) {
     let configured = items::capture(server.acl(), server.config());
+    let sources = Sources::of(server.config());
     let stored = server.with_access(|access| read_catalog(server, access));
     let catalog = match &stored {
         Ok(Stored::Installed(catalog)) => Some(&**catalog),
         _ => None,
     };
     let file = server.node.catalog.record_file.read().unwrap_or_default();
-    let record = Record::of_start(&file, &configured, catalog);
+    let record = Record::of_start(&file, &configured, sources, catalog);
     if let Some(pending) = catalog.map(|it| record.pending(it)).filter(|it| !it.is_empty()) {
         let names = list(&pending);
         log::info!("this node's configuration has changed, and applies when it leads: {names}");
@@ -119,11 +119,24 @@ fn write_record(server: &Server, record: &Record) {
 
 /// The configuration that a restart would read now.
 pub(super) fn read_configuration(server: &Server) -> Result<Items, String> {
-    let (file, options) = (server.acl().file(), server.config().options());
-    let acl = open_users(Arc::clone(file.io()), file.path().to_owned(), options)?;
-    let config = Config::new(options.clone(), Arc::clone(&acl))?;
-    config.restore(&server.node.settings)?;
-    Ok(items::capture(&acl, &config))
+    let users = server.acl().file().path().to_owned();
+    let config = Config::read(server.config().options(), users, &server.node.settings)?;
+    Ok(items::capture(config.acl(), &config))
+}
+
+/// Gives `config`, as a node's start has read it, the users and settings that are in effect once
+/// that node leads. `record` is the file of its last start. `None` if the catalog is corrupt.
+pub(crate) fn predict(config: &Config, stored: &[u8], record: &[u8]) -> Option<()> {
+    let mut catalog = Catalog::decode(stored)?;
+    let configured = items::capture(config.acl(), config);
+    let record = Record::of_start(record, &configured, Sources::of(config), Some(&catalog));
+    if !record.replaces(&catalog) {
+        for name in record.pending(&catalog) {
+            catalog.set(&name, configured.get(&name).cloned());
+        }
+        items::install(config.acl(), config, &configured, catalog.items());
+    }
+    Some(())
 }
 
 /// Keeps the next start from treating these configuration items as changed.

@@ -476,3 +476,44 @@ fn an_outage_of_the_cloud_tier_is_not_explained_as_a_failed_store() {
     let fault = ferric_engine::ReadError::Unavailable.into();
     assert_eq!(super::explain(fault), "the value is in the cloud tier, which is unavailable");
 }
+
+fn of_node(options: ServerOptions) -> ServerOptions {
+    ServerOptions { node: Some("a".into()), ..options }
+}
+
+#[test]
+fn a_node_that_has_lost_a_file_does_not_open_its_cluster() {
+    let options = || of_node(ServerOptions::default());
+    for (name, text) in [
+        ("users.acl", "user default on >word ~* &* +@all\nuser shop on >s\n"),
+        ("users.acl", "user default off nopass\nuser shop on >s\n"),
+        ("settings.conf", "requirepass word\n"),
+    ] {
+        for is_deleted in [false, true] {
+            let node = Node::leader(options(), "user default on nopass\nuser shop on >s\n");
+            let file = file(&node.fixture.disk, name);
+            file.write(text.as_bytes()).expect("written");
+            let node = node.restart(options()).lead();
+            let lost = if is_deleted { file.io().remove(file.path()) } else { file.write(b"") };
+            lost.expect("lost");
+            let node = node.restart(options()).lead().restart(options()).lead();
+            assert!(node.fixture.server.needs_login(), "{text}");
+            assert!(!is_deleted || node.admits("shop", "s"), "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_restart_opens_a_cluster_only_on_purpose() {
+    let is_opened = |node: Node| {
+        let options = || of_node(ServerOptions::default());
+        !node.restart(options()).restart(options()).lead().fixture.server.needs_login()
+    };
+    assert!(is_opened(Node::leader(of_node(with_password("first")), "")));
+    let mut node = Node::leader(of_node(with_password("first")), "");
+    node.ok(&["CONFIG SET requirepass second"]);
+    assert!(!is_opened(node), "the password is not the variable's");
+    let node = Node::leader(of_node(ServerOptions::default()), "user default off\n");
+    node.write_users("user default on nopass ~* &* +@all\n");
+    assert!(is_opened(node));
+}

@@ -52,6 +52,14 @@ impl File {
         Ok(text)
     }
 
+    /// Like `read`, but `None` if there is no such file.
+    pub(crate) fn read_if_present(&self) -> Result<Option<Vec<u8>>> {
+        match self.read() {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            text => text.map(Some),
+        }
+    }
+
     /// Replaces the contents atomically. They are durable when this returns.
     pub(crate) fn write(&self, text: &[u8]) -> Result<()> {
         let mut unfinished = self.path.clone().into_os_string();
@@ -61,7 +69,13 @@ impl File {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        self.io.open(unfinished, OpenMode::Create)?.write_durable(text, 0)?;
+        let file = self.io.open(unfinished, OpenMode::Create)?;
+        // Hand-written lines may have passwords.
+        match self.io.copy_permissions(&self.path, unfinished) {
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+        file.write_durable(text, 0)?;
         self.io.rename(unfinished, &self.path)?;
         self.io.sync_dir(self.path.parent().unwrap_or(Path::new("/")))
     }

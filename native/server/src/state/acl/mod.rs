@@ -12,6 +12,7 @@ mod file;
 mod log;
 pub(crate) mod password;
 mod rules;
+mod saved;
 mod selector;
 #[cfg(test)]
 mod tests;
@@ -46,7 +47,7 @@ pub(crate) use file::File;
 pub(crate) use log::{Denial, Log};
 pub(crate) use rules::is_word;
 pub(crate) use selector::Selector;
-pub(crate) use text::password_rule;
+pub(crate) use text::{NO_PASSWORD, parse_password_rules, password_rule};
 pub(crate) use user::User;
 
 /// The user of clients that have not logged in as another one.
@@ -81,6 +82,7 @@ pub struct Acl {
     file: File,
     /// Users from the startup options. They override the file.
     given: Mutex<BTreeMap<Box<[u8]>, User>>,
+    saved: Mutex<saved::Saved>,
 }
 
 impl Acl {
@@ -101,6 +103,7 @@ impl Acl {
             audit: Arc::default(),
             file,
             given: Mutex::default(),
+            saved: Mutex::default(),
         }
     }
 
@@ -165,6 +168,14 @@ impl Acl {
         let _changing = self.changing.lock();
         let mut user = (*self.default.user()).clone();
         user.require(plaintext);
+        self.set(&self.default, user);
+    }
+
+    /// Like `set_password`, for a result of [`User::password_rules`].
+    pub(crate) fn set_password_hashes(&self, rules: &str) {
+        let _changing = self.changing.lock();
+        let mut user = (*self.default.user()).clone();
+        user.require_hashes(rules);
         self.set(&self.default, user);
     }
 
@@ -277,11 +288,6 @@ impl Acl {
         Some(account)
     }
 
-    /// Writes all users to the ACL file.
-    pub(crate) fn save(&self) -> std::io::Result<()> {
-        self.file.write(&self.to_text())
-    }
-
     /// All users in the ACL file format.
     pub(crate) fn to_text(&self) -> Vec<u8> {
         let mut text = Vec::new();
@@ -293,39 +299,14 @@ impl Acl {
     }
 
     /// Replaces all users with those of the file. The default user is updated in place; clients of
-    /// all other previous users lose their permissions. `password` is `requirepass`, which
-    /// overrides the file.
+    /// all other previous users lose their permissions. `password` is the hash of `requirepass`,
+    /// which overrides the file.
     ///
     /// # Errors
     /// The errors in the file, on one line. Nothing is changed.
     pub(crate) fn load(&self, password: &[u8]) -> Result<(), String> {
         let text = self.read_file()?;
         self.replace(&text, password)
-    }
-
-    /// Loads the initial users: those in `lines`, which has the ACL file format, and those of the
-    /// file if there is one.
-    ///
-    /// # Errors
-    /// The errors in either, on one line.
-    pub(crate) fn start(
-        &self,
-        has_file: bool,
-        lines: &[u8],
-        password: &[u8],
-    ) -> Result<(), String> {
-        *self.given.lock() = file::parse(Path::new("user"), lines, self.open_channels())?;
-        let text = if has_file { self.read_file()? } else { Vec::new() };
-        self.replace(&text, password)
-    }
-
-    /// Creates the file with `text`, and loads it as [`Acl::start`] would have.
-    ///
-    /// # Errors
-    /// The file cannot be written, or `text` is invalid.
-    pub(crate) fn restore_file(&self, text: &[u8], password: &[u8]) -> Result<(), String> {
-        self.file.write(text).map_err(|error| error.to_string())?;
-        self.replace(text, password)
     }
 
     fn read_file(&self) -> Result<Vec<u8>, String> {
@@ -341,14 +322,14 @@ impl Acl {
     /// The errors in the file, on one line.
     pub(crate) fn users_in_file(&self) -> Result<BTreeMap<Box<[u8]>, User>, String> {
         let mut users = self.parse(&self.read_file()?)?;
-        users.entry(DEFAULT.into()).or_insert_with(User::unrestricted);
+        users.entry(DEFAULT.into()).or_insert_with(|| self.undefined_default());
         Ok(users)
     }
 
     /// A warning if there is an ACL file, and clients need no login because it does not mention the
     /// default user. An empty file is the usual cause: a secret that was not filled in.
     pub(crate) fn open_access_warning(&self) -> Option<String> {
-        if self.is_closed() {
+        if !self.is_wide_open() {
             return None;
         }
         let users = self.parse(&self.file.read().ok()?).ok()?;
@@ -381,10 +362,15 @@ impl Acl {
     /// Replaces all users with those in `text` and those from the startup options.
     fn replace(&self, text: &[u8], password: &[u8]) -> Result<(), String> {
         let _changing = self.changing.lock();
-        let mut users = self.parse(text)?;
-        let mut default = users.remove(DEFAULT).unwrap_or_else(User::unrestricted);
+        let mut users = file::parse(self.file.path(), text, self.open_channels())?;
+        self.saved.lock().set_text(text, users.get(DEFAULT));
+        users.extend(self.given.lock().clone());
+        let mut default = users.remove(DEFAULT).unwrap_or_else(|| match password {
+            [] => self.undefined_default(),
+            _ => User::unrestricted(),
+        });
         if !password.is_empty() {
-            default.require(password);
+            default.require_hashes(&String::from_utf8_lossy(password));
         }
         let mut accounts = BTreeMap::from([(DEFAULT.into(), Arc::clone(&self.default))]);
         accounts.extend(users.into_iter().map(|(name, user)| {
@@ -397,6 +383,7 @@ impl Acl {
         self.set(&self.default, default);
         let gone = before.values().filter(|account| !Arc::ptr_eq(account, &self.default));
         gone.for_each(|account| account.close());
+        self.mark_unchanged();
         Ok(())
     }
 
@@ -463,9 +450,12 @@ pub(crate) fn open_users(
     let lines: String = given("user").map(|user| format!("user {user}\n")).collect();
     let acl = Acl::new(File::new(io, path));
     acl.set_open_channels(given("acl-pubsub-default").any(|value| value == "allchannels"));
-    let password = options.password.as_deref().unwrap_or_default();
+    let password = options.password.as_deref().and_then(password_rule).unwrap_or_default();
     let has_file = options.acl_file.is_some() || acl.file().exists();
-    acl.start(has_file, lines.as_bytes(), password)
-        .map_err(|errors| errors.trim_end().to_owned())?;
+    let load = || {
+        *acl.given.lock() = file::parse(Path::new("user"), lines.as_bytes(), acl.open_channels())?;
+        if has_file { acl.load(&password) } else { acl.replace(b"", &password) }
+    };
+    load().map_err(|errors| errors.trim_end().to_owned())?;
     Ok(Arc::new(acl))
 }

@@ -9,7 +9,32 @@ pub(crate) fn password_rule(plaintext: &[u8]) -> Option<Vec<u8>> {
     (!plaintext.is_empty()).then(|| Password::of(plaintext).rule().into_bytes())
 }
 
+/// The passwords of a user that needs none.
+pub(crate) const NO_PASSWORD: &str = "nopass";
+/// The passwords of a user that accepts none.
+const NO_LOGIN: &str = "resetpass";
+
+/// Parses a result of [`User::password_rules`] other than [`NO_PASSWORD`].
+pub(crate) fn parse_password_rules(rules: &str) -> Option<Vec<Password>> {
+    let hashes = rules.split(' ').filter(|rule| *rule != NO_LOGIN);
+    hashes.map(|rule| Password::parse(rule.trim_start_matches('#').as_bytes())).collect()
+}
+
 impl User {
+    /// The rules that give a user these passwords; never empty.
+    pub(crate) fn password_rules(&self) -> String {
+        match String::from_utf8_lossy(&self.rules_and_passwords().1) {
+            rules if rules.is_empty() => NO_LOGIN.into(),
+            rules => rules.into(),
+        }
+    }
+
+    /// Makes these the only passwords. If the rules are invalid, none is accepted.
+    pub(super) fn require_hashes(&mut self, rules: &str) {
+        self.set_open(false);
+        self.passwords = parse_password_rules(rules).unwrap_or_default();
+    }
+
     /// The rules that `ACL LIST` shows.
     pub(crate) fn rules(&self) -> Vec<u8> {
         let mut text = Vec::new();

@@ -149,7 +149,7 @@ fn password(value: &[u8]) -> Result<Change, String> {
     let password = value.to_vec();
     Ok(Box::new(move |config| {
         config.acl.set_password(&password);
-        *config.password.write() = password;
+        config.remember_password(password);
     }))
 }
 

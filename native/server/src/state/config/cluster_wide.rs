@@ -24,7 +24,7 @@ impl Config {
         Config::new(ServerOptions::default(), Arc::new(acl)).expect("the defaults are valid")
     }
 
-    pub(crate) fn acl(&self) -> &Acl {
+    pub(crate) fn acl(&self) -> &Arc<Acl> {
         &self.acl
     }
 
@@ -51,6 +51,7 @@ impl Config {
     /// Sets what CONFIG GET shows as `requirepass`. The catalog has only its hash.
     pub(crate) fn remember_password(&self, plaintext: Vec<u8>) {
         *self.password.write() = plaintext;
+        *self.password_hashes.write() = None;
     }
 
     /// Keeps CONFIG GET from showing a password that is no longer in effect.

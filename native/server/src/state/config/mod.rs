@@ -5,6 +5,8 @@
 
 pub(crate) mod bindings;
 mod cluster_wide;
+mod password;
+mod rewrite;
 mod saved;
 mod source;
 pub mod tunables;
@@ -20,7 +22,7 @@ use ferric_commands::limits::Limits;
 use ferric_commands::notifications::EventFilter;
 use ferric_config::{Access, Setting, table};
 use ferric_engine::Durability;
-use ferric_runtime::sync::RwLock;
+use ferric_runtime::sync::{Mutex, RwLock};
 use ferric_values::thresholds::Thresholds;
 
 use crate::base::options::ServerOptions;
@@ -33,6 +35,8 @@ use tunables::Tunables;
 pub struct Config {
     acl: Arc<Acl>,
     password: RwLock<Vec<u8>>,
+    /// The hashes from the settings file, while they stand in for `password`.
+    password_hashes: RwLock<Option<String>>,
     max_clients: AtomicUsize,
     protected_mode: AtomicBool,
     max_query: AtomicU64,
@@ -55,6 +59,7 @@ pub struct Config {
     fixed: ServerOptions,
     /// The values of the mutable parameters at startup.
     initial: Vec<(&'static str, Vec<u8>)>,
+    saved: Mutex<saved::Saved>,
 }
 
 impl Config {
@@ -82,6 +87,8 @@ impl Config {
             given: RwLock::new(options.parameters.clone()),
             fixed: options,
             initial: Vec::new(),
+            password_hashes: RwLock::default(),
+            saved: Mutex::default(),
         };
         config.apply_defaults()?;
         config.apply_options()?;

@@ -1,19 +1,36 @@
-//! CONFIG REWRITE: saves runtime changes of settings for the next start.
+//! Reads the settings file, in which CONFIG REWRITE saves runtime changes for the next start.
 //!
 //! A line gives a parameter's value at startup and its new value: `maxclients 10000 -> 500`. It
 //! applies only while the server is started with the first value, because a changed environment
 //! variable is the more recent decision. A hand-written line, `maxclients 500`, always applies.
 
+use std::path::PathBuf;
+use std::sync::Arc;
+
 use ferric_config::{Access, table, text};
 
 use super::Config;
-use crate::state::acl::File;
+use super::password::{self, SavedPassword};
+use crate::base::options::ServerOptions;
+use crate::state::acl::{File, open_users};
 
 /// Separates the old value from the new one.
-const SEPARATOR: &str = " -> ";
+pub(super) const SEPARATOR: &str = " -> ";
+
+/// The settings file as it was last applied or written.
+#[derive(Default)]
+pub(super) struct Saved {
+    pub text: Vec<u8>,
+    /// The values of the mutable parameters at that time.
+    pub values: Vec<(&'static str, Vec<u8>)>,
+    /// The default user's passwords at that time.
+    pub passwords: String,
+    /// The password that the file puts into effect.
+    pub password: Option<SavedPassword>,
+}
 
 /// Parses a line into the parameter's name, its old value if given, and its new value.
-fn parse(line: &str) -> Option<(&str, Option<&str>, &str)> {
+pub(super) fn parse(line: &str) -> Option<(&str, Option<&str>, &str)> {
     // Editors strip the spaces around an empty value.
     let (name, values) = line.split_once([' ', '\t'])?;
     Some(if let Some((before, now)) = values.split_once(SEPARATOR) {
@@ -27,19 +44,40 @@ fn parse(line: &str) -> Option<(&str, Option<&str>, &str)> {
     })
 }
 
+pub(super) fn is_secret(name: &str) -> bool {
+    table::parameter(name.as_bytes()).is_some_and(|(_, setting)| setting.is_secret)
+}
+
 impl Config {
-    /// The values of all mutable parameters, except the password, which ACL SAVE keeps, and those
-    /// of the listeners, which always start with their configured values.
-    pub(super) fn mutable_values(&self) -> Vec<(&'static str, Vec<u8>)> {
-        let saved =
-            table::parameters().filter(|(_, it)| it.access == Access::Mutable && !it.is_secret);
-        saved.map(|(name, setting)| (name, self.value(setting))).collect()
+    /// The users and settings of a start with these options and files. Writes nothing.
+    ///
+    /// # Errors
+    /// The reason why the server cannot start with them.
+    pub(crate) fn read(
+        options: &ServerOptions,
+        users: PathBuf,
+        settings: &File,
+    ) -> Result<Config, String> {
+        let acl = open_users(Arc::clone(settings.io()), users, options)?;
+        let config = Config::new(options.clone(), acl)?;
+        config.restore(settings)?;
+        Ok(config)
     }
 
-    /// The changes since startup, in the file format.
+    /// The values of all mutable parameters, except the password. Those of the listeners always
+    /// start with their configured values.
+    pub(super) fn mutable_values(&self) -> Vec<(&'static str, Vec<u8>)> {
+        let [user, password] = self.source_login();
+        let saved =
+            table::parameters().filter(|(_, it)| it.access == Access::Mutable && !it.is_secret);
+        let values = saved.map(|(name, setting)| (name, self.value(setting)));
+        values.chain([("masteruser", user), ("masterauth", password)]).collect()
+    }
+
+    /// The changes since startup, except those of secrets, in the file format.
     pub(crate) fn changes(&self) -> String {
         let pairs = self.initial.iter().zip(self.mutable_values());
-        let changed = pairs.filter(|((_, before), (_, now))| before != now);
+        let changed = pairs.filter(|((name, before), (_, now))| before != now && !is_secret(name));
         changed.fold(String::new(), |text, ((name, before), (_, now))| {
             let [before, now] = [before, &now].map(|value| String::from_utf8_lossy(value));
             text + &format!("{name} {before}{SEPARATOR}{now}\n")
@@ -50,26 +88,45 @@ impl Config {
     ///
     /// # Errors
     /// The file, the line that cannot be applied, and why.
-    pub(crate) fn restore(&self, file: &File) -> Result<(), String> {
-        if !file.exists() {
-            return Ok(());
-        }
-        let text = file.read().map_err(|error| error.to_string());
-        text.and_then(|text| self.apply_saved(&text))
+    fn restore(&self, file: &File) -> Result<(), String> {
+        let text = file.read_if_present().map_err(|error| error.to_string());
+        text.and_then(|text| self.apply_saved(&text.unwrap_or_default()))
             .map_err(|why| format!("{}: {why}", file.path().display()))
+    }
+
+    /// Repeats the start's reading of the users with a `copy` of the ACL file from the store.
+    ///
+    /// # Errors
+    /// The copy is invalid.
+    pub(crate) fn recover_users(&self, copy: &[u8]) -> Result<(), String> {
+        let given = self.fixed.parameters.iter().find(|(name, _)| name == "requirepass");
+        let given = given.map(|(_, value)| value.clone().into_bytes());
+        self.remember_password(given.or_else(|| self.fixed.password.clone()).unwrap_or_default());
+        self.acl.load_with_copy(copy, &self.required_password())?;
+        let text = std::mem::take(&mut *self.saved.lock()).text;
+        self.apply_saved(&text)
+    }
+
+    /// Whether a line with this old value applies to this start.
+    pub(super) fn is_initial(&self, name: &str, before: &str) -> bool {
+        let is_equal = |(known, value): &(&str, Vec<u8>)| {
+            known.eq_ignore_ascii_case(name) && value == before.as_bytes()
+        };
+        self.initial.iter().any(is_equal) && !is_secret(name)
     }
 
     /// Applies the saved changes whose old value matches this start's.
     ///
     /// # Errors
     /// The line that cannot be applied, and why.
-    fn apply_saved(&self, text: &[u8]) -> Result<(), String> {
-        self.each_change(text, |name, before| {
-            let is_initial = |(known, value): &(&str, Vec<u8>)| {
-                known.eq_ignore_ascii_case(name) && value == before.as_bytes()
-            };
-            self.initial.iter().any(is_initial)
-        })
+    pub(super) fn apply_saved(&self, text: &[u8]) -> Result<(), String> {
+        self.each_change(text, |name, before| self.is_initial(name, before))?;
+        self.acl.mark_unchanged();
+        let mut saved = self.saved.lock();
+        saved.text = text.to_vec();
+        saved.values = self.mutable_values();
+        saved.passwords = self.default_passwords();
+        Ok(())
     }
 
     /// Applies all saved changes, regardless of their old values.
@@ -82,7 +139,11 @@ impl Config {
 
     /// Applies the changes for which `counts` returns true, given the parameter's name and old
     /// value.
-    fn each_change(&self, text: &[u8], counts: impl Fn(&str, &str) -> bool) -> Result<(), String> {
+    pub(super) fn each_change(
+        &self,
+        text: &[u8],
+        counts: impl Fn(&str, &str) -> bool,
+    ) -> Result<(), String> {
         let text = text::decode(text)?;
         for (index, line) in text.split(|byte| *byte == b'\n').enumerate() {
             if text::is_blank_or_comment(line) {
@@ -93,9 +154,14 @@ impl Config {
             let line = line.map_err(|_| wrong("it is not in UTF-8; save the file as UTF-8"))?;
             let (name, before, now) =
                 parse(line).ok_or_else(|| wrong("expected `name value` or `name old -> new`"))?;
-            if before.is_none_or(|before| counts(name, before)) {
+            if name == password::NAME {
+                self.apply_saved_password(SavedPassword::parse(line).map_err(wrong)?);
+            } else if before.is_none_or(|before| counts(name, before)) {
                 self.set(&[(name.as_bytes(), now.as_bytes())])
                     .map_err(|why| wrong(&String::from_utf8_lossy(&why)))?;
+                if name.eq_ignore_ascii_case("requirepass") {
+                    self.saved.lock().password = SavedPassword::of_plaintext(now);
+                }
             }
         }
         Ok(())
