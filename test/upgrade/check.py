@@ -15,21 +15,22 @@ import single
 from servers import Upgrade, port_mapper
 
 ALL = tuple(releases.BUILD_NAMES)
-WITH_CLUSTERS = ("34875108", "8adf7f8a", "1eb4713")
+WITH_GROUPS = ("3327e68a", "34875108")
+WITH_CLUSTERS = (*WITH_GROUPS, "8adf7f8a", "1eb4713")
 
 SCENES: dict[str, tuple[Callable[[Upgrade], None], tuple[str, ...]]] = {
     "server": (single.server, ALL),
     "embedded": (single.embedded, ALL),
     "backup": (single.backup, ALL),
-    "new-store": (single.new_store, ("34875108",)),
+    "new-store": (single.new_store, ("3327e68a", "34875108")),
     "search": (single.search, ("34875108",)),
-    "bucket": (buckets.server, ("34875108", "8adf7f8a")),
+    "bucket": (buckets.server, ("3327e68a", "34875108", "8adf7f8a")),
     "cluster": (clusters.rolling, WITH_CLUSTERS),
     "snapshots": (clusters.snapshots, WITH_CLUSTERS),
     "cluster-backup": (clusters.backup, ("34875108", "8adf7f8a")),
     "version-1": (clusters.version_1, ("1eb4713",)),
     "version-1-backup": (clusters.backup_of_version_1, ("1eb4713",)),
-    "groups": (groups.rolling, ("34875108",)),
+    "groups": (groups.rolling, WITH_GROUPS),
 }
 
 

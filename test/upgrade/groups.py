@@ -41,7 +41,7 @@ def check_features(node: Node, other: Node, number: int) -> None:
 
 def rolling(upgrade: Upgrade) -> None:
     """The old release splits. One node of each group at a time is upgraded, and rolled back.
-    After `finalize`, slots move.
+    Then slots move: after `finalize` if the upgrade needs that, and otherwise between the releases.
     """
     first, second = start_groups(upgrade)
     load = Load(upgrade, first.nodes + second.nodes)
@@ -67,8 +67,12 @@ def rolling(upgrade: Upgrade) -> None:
                 check_features(node, other, number)
 
     operator, move = first.nodes[0], ("cluster", "move", "--yes", "--slots", "1-9000", "--to")
-    assert "finalize" in operator.run(*move, 8192, status=1)
-    operator.run("cluster", "finalize")
+    if upgrade.raises_version:
+        assert "finalize" in operator.run(*move, 8192, status=1)
+        operator.run("cluster", "finalize")
+    else:
+        # Each release then sends slots to the other one.
+        second.roll_to(upgrade.old)
     operator.run(*move, 8192)
     load.check("after a move")
     operator.run("cluster", "remove-group", 8192, "--yes")

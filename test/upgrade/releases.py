@@ -28,7 +28,8 @@ class Release:
 
 # The names that scripts/lib/releases has for them.
 BUILD_NAMES = {
-    "34875108": "previous",
+    "3327e68a": "previous",
+    "34875108": "split-only",
     "8adf7f8a": "unsharded",
     "1eb4713": "single-server",
     "47817f1": "first",
