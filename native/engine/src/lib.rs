@@ -48,6 +48,7 @@ pub use keyspace::paged::{
 };
 pub use keyspace::usage::{Usage, Use};
 pub use keyspace::working_set::WorkingSet;
+pub use log::Pacer;
 pub use log::SlowWrite;
 pub use log::counters::Counters;
 pub use log::expiry_hold::{ExpiryHold, SOURCE_KEY};

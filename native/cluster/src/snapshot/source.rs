@@ -59,6 +59,7 @@ impl Source {
         // The receiver gets remote segments whole, straight from the bucket.
         let io = &remote.view(Arc::clone(io));
         let backup = Backup { io: Arc::clone(io), dir, engine: Arc::downgrade(&engine) };
+        let pacer = engine.pacer();
         drop(engine);
         let mut files = Vec::new();
         for path in io.list(&backup.dir).map_err(Error::disk(&backup.dir))? {
@@ -67,7 +68,8 @@ impl Source {
         }
         files.sort_unstable();
         let verifier = Verifier::open(Arc::clone(io), &backup.dir, position);
-        let verifier = verifier.map_err(|error| backup.report(error))?;
+        let mut verifier = verifier.map_err(|error| backup.report(error))?;
+        verifier.pacer = pacer;
         Ok(Source { backup, verifier, files })
     }
 
@@ -86,7 +88,7 @@ impl Source {
         // A segment is a hard link, and the store may have appended a hint to it since.
         let len = len.min(listed_len);
         let file = self.backup.io.open(&path, OpenMode::Read).map_err(Error::disk(&path))?;
-        Ok(Verified { file, path, len })
+        Ok(Verified { file: self.verifier.pacer.file(file), path, len })
     }
 
     /// Removes the link to a file that has been sent, so that compaction can free its space.

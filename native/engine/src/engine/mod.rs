@@ -441,6 +441,11 @@ impl Engine {
         self.maintainer.disk.budget().slack().try_into().unwrap_or(0)
     }
 
+    /// The pace of background I/O.
+    pub fn pacer(&self) -> crate::Pacer {
+        crate::Pacer(Arc::downgrade(&self.core.log))
+    }
+
     /// Bytes written and not yet durable.
     pub fn undurable(&self) -> u64 {
         self.core.log.undurable()

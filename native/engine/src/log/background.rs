@@ -6,7 +6,7 @@
 
 use std::io::Result;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use ferric_runtime::thread;
 
@@ -18,6 +18,26 @@ use crate::format::record::frame::BLOCK;
 /// The most that common volumes count as one operation. It takes 2 ms of their bandwidth.
 const STEP_BYTES: usize = 256 << 10;
 
+/// Gives work outside the engine the pace of its background work. It does not keep the store open,
+/// and the default never waits.
+#[derive(Clone, Default)]
+pub struct Pacer(pub(crate) Weak<Log>);
+
+impl Pacer {
+    /// The same file, whose reads and writes yield to commits.
+    pub fn file(&self, file: Arc<dyn File>) -> Arc<dyn File> {
+        match self.0.upgrade() {
+            Some(log) => log.paced(file, false),
+            None => file,
+        }
+    }
+
+    /// Waits until the next step may begin, and returns how many of `bytes` it may transfer.
+    pub fn next_step(&self, bytes: usize) -> usize {
+        self.0.upgrade().map_or(bytes, |log| log.next_step(bytes, false))
+    }
+}
+
 struct Paced {
     log: Arc<Log>,
     file: Arc<dyn File>,
@@ -28,6 +48,18 @@ struct Paced {
 }
 
 impl Log {
+    fn next_step(&self, bytes: usize, is_urgent: bool) -> usize {
+        if !self.device.is_contended() {
+            return bytes;
+        }
+        let step = bytes.min(STEP_BYTES);
+        let pause = self.device.pace(step as u64);
+        if !is_urgent && !self.admission.is_tight() && !self.is_stopping() {
+            thread::sleep(pause);
+        }
+        step
+    }
+
     /// The same file for background work.
     pub(crate) fn paced(self: &Arc<Log>, file: Arc<dyn File>, is_urgent: bool) -> Arc<dyn File> {
         Arc::new(Paced { log: Arc::clone(self), file, is_urgent, segment: None })
@@ -50,19 +82,14 @@ impl Paced {
     /// Transfers `len` bytes, in as many parts as the disk needs now.
     fn in_steps(&self, len: usize, mut step: impl FnMut(Range<usize>) -> Result<()>) -> Result<()> {
         let mut done = 0;
-        while self.log.device.is_contended() {
-            let end = len.min(done + STEP_BYTES);
-            let pause = self.log.device.pace((end - done) as u64);
-            if !self.is_urgent && !self.log.admission.is_tight() && !self.log.is_stopping() {
-                thread::sleep(pause);
-            }
-            if end == len {
-                break;
-            }
+        loop {
+            let end = done + self.log.next_step(len - done, self.is_urgent);
             step(done..end)?;
+            if end == len {
+                return Ok(());
+            }
             done = end;
         }
-        step(done..len)
     }
 
     fn read_from_memory(&self, buf: &mut [u8], offset: u64) -> Option<()> {

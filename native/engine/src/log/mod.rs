@@ -57,6 +57,7 @@ use crate::log::replication::Replication;
 use admission::Admission;
 pub use admission::SlowWrite;
 pub(crate) use admission::{Grant, TIERS, Tier};
+pub use background::Pacer;
 use barrier::Barriers;
 pub(crate) use buffer::Buffer;
 pub(crate) use committer::{Committer, run as run_committer, sync_here};

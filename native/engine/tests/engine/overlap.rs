@@ -5,12 +5,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ferric_engine::io::sim::{Fault, SimIo};
+use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::replica::{FrameInfo, Replication};
 use ferric_engine::{Engine, Options, tools};
 use ferric_runtime::sim::{Simulation, probe};
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::thread;
 
+use crate::common::watch::merge;
 use crate::common::{disk, first_seed, get, one_processor, put, quiet, wait};
 
 const BLOCK: u64 = disk::BLOCK as u64;
@@ -249,4 +251,34 @@ fn slow_zeros_and_changes_of_segment_lose_no_overlapping_frame() {
     assert!(is_intact());
     probe::set_broken("a frame overtakes its zeros", true);
     assert!(!is_intact());
+}
+
+#[test]
+fn background_work_goes_in_small_steps_only_beside_commits() {
+    let _simulation = simulated();
+    let io = slow_disk();
+    let engine = open(&io);
+    warm_up(&engine);
+    let bytes: Vec<u8> = (0..1_000_000).map(|at| (at % 251) as u8).collect();
+    assert!(engine.pacer().next_step(bytes.len()) < bytes.len() / 3);
+    let file = engine.pacer().file(io.open("/store/file".as_ref(), OpenMode::Create).expect("new"));
+    file.write_all_at(&bytes, 7).expect("written");
+    warm_up(&engine);
+    let mut found = vec![0; bytes.len()];
+    file.read_exact_at(&mut found, 7).expect("read");
+    assert!(found == bytes);
+    thread::sleep(Duration::from_secs(1));
+    assert_eq!(engine.pacer().next_step(bytes.len()), bytes.len());
+}
+
+#[test]
+fn compaction_does_not_read_from_disk_what_is_in_memory() {
+    let _simulation = simulated();
+    let io = SimIo::new();
+    let engine = open(&io);
+    put(&engine, b"key", b"value").expect("put");
+    (0..4).for_each(|_| warm_up(&engine));
+    io.corrupt(&disk::segments(&io)[0], BLOCK + 100, 1).expect("corrupted");
+    merge(&engine).expect("the disk's copy is not read");
+    assert_eq!(get(&open(&io.snapshot()), b"key"), Some(b"value".to_vec()));
 }

@@ -10,6 +10,11 @@ use crate::byte_queue::ByteQueue;
 use crate::connection::{Connection, State};
 use crate::inbox::ConnectionKey;
 use crate::relay::INTRODUCED;
+use crate::stream::ReadBuffers;
+
+/// A follower reads up to this much of a pipeline before it forwards any. A connection has one round
+/// with the leader at a time, and each takes a commit.
+const MAX_FORWARDED_READ_BYTES: usize = 256 << 10;
 
 impl EventLoop {
     pub(super) fn note_event(&mut self, event: &Event) {
@@ -79,6 +84,17 @@ impl EventLoop {
             Err(_) => self.close(key),
             Ok([]) => self.schedule_if_ready(key),
             Ok(input) => match skip_introduction(&self.server, connection, input) {
+                Some(commands)
+                    if connection.stream.readable
+                        && self.server.engine().follows()
+                        && connection.is_authenticated() =>
+                {
+                    let commands = read_more(connection, commands.to_vec(), &mut buffers);
+                    match commands {
+                        Ok(commands) => self.execute(key, &commands),
+                        Err(_) => self.close(key),
+                    }
+                }
                 Some(commands) => self.execute(key, commands),
                 None => {
                     self.remove(key);
@@ -144,6 +160,20 @@ impl EventLoop {
             self.schedule(key);
         }
     }
+}
+
+/// Adds what else the socket has to `input`.
+fn read_more(
+    connection: &mut Connection,
+    mut input: Vec<u8>,
+    buffers: &mut ReadBuffers,
+) -> std::io::Result<Vec<u8>> {
+    let stream = &mut connection.stream;
+    // After a hang-up the next read may fail, and this input is still to be executed.
+    while stream.readable && !stream.hung_up && input.len() < MAX_FORWARDED_READ_BYTES {
+        input.extend_from_slice(stream.read(buffers)?);
+    }
+    Ok(input)
 }
 
 /// The commands in `input`. If a follower forwards this connection, they follow the line that

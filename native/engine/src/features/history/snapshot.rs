@@ -232,7 +232,8 @@ impl SnapshotFile {
         let file = slot.lock().clone().ok_or_else(|| {
             Error::other(format!("{} was compacted, and its disk space was needed", self.name()))
         })?;
-        let outcome = read(file, open_log()?);
+        let pacer = self.engine.upgrade().map(|engine| engine.pacer()).unwrap_or_default();
+        let outcome = read(pacer.file(file), open_log()?);
         // Files are opened by name, and a reopened store may reuse the name for another file.
         open_log().and(outcome)
     }

@@ -17,6 +17,7 @@ use crate::format::record::manifest::Manifest;
 use crate::format::record::segment_header::SegmentHeader;
 use crate::format::record::segments_file::SegmentsFile;
 use crate::format::segment_reader::verify_frames;
+use crate::log::Pacer;
 use crate::log::files::{path_at, start_of};
 use crate::maintenance::checkpoint::{SectionReader, read_footer};
 
@@ -163,13 +164,15 @@ impl File for FileVerifier {
     read_only_file!();
 }
 
-/// Verifies the files of a backup one by one, at the speed of the disk.
+/// Verifies the files of a backup one by one.
 pub struct Verifier {
     io: Arc<dyn Io>,
     dir: PathBuf,
     manifest: Manifest,
     list: Option<SegmentsFile>,
     position: Lsn,
+    /// Paces the reads. By default they run at the speed of the disk.
+    pub pacer: Pacer,
 }
 
 impl Verifier {
@@ -183,7 +186,7 @@ impl Verifier {
         let path = dir.join(LIST);
         let has_list = io.list(dir)?.contains(&path);
         let list = if has_list { Some(subject(&*io, path)?.list()?) } else { None };
-        Ok(Verifier { io, dir: dir.to_owned(), manifest, list, position })
+        Ok(Verifier { io, dir: dir.to_owned(), manifest, list, position, pacer: Pacer::default() })
     }
 
     /// Verifies a segment or a checkpoint of the backup. Other files are not checked.
@@ -194,7 +197,8 @@ impl Verifier {
     /// # Errors
     /// See [`VerifyError`]. Pass corruption on to [`crate::Engine::report_corruption`].
     pub fn verify(&self, path: &Path) -> Result<u64, VerifyError> {
-        let file = subject(&*self.io, path.to_owned())?;
+        let opened = self.io.open(path, OpenMode::Read).map(|file| self.pacer.file(file));
+        let file = FileVerifier::new(path.to_owned(), opened, Arc::new(|_| Ok(())))?;
         let len = file.len()?;
         let Manifest { log_id, shift, .. } = self.manifest;
         let Some(start) = start_of(path, shift) else {

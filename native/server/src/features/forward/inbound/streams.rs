@@ -23,6 +23,8 @@ use crate::state::transactions::Multi;
 
 /// After this many bytes of replies, a round pauses until its client has taken them.
 const WINDOW_BYTES: usize = 1 << 20;
+/// A round is executed in up to this many calls before it waits for a commit.
+const MAX_CALLS_PER_COMMIT: usize = 8;
 /// Maximum capacity that a reply buffer keeps.
 const KEPT_REPLY_BYTES: usize = 4 << 10;
 
@@ -83,6 +85,33 @@ fn run(
     long: bool,
 ) -> Option<Progress> {
     catch_unwind(AssertUnwindSafe(|| server.execute(session, bytes, replies, long))).ok()
+}
+
+/// Runs a call, and continues the round while its replies would only wait for their commit.
+fn run_ahead(
+    server: &Server,
+    session: &mut Session,
+    bytes: &[u8],
+    replies: &mut Vec<u8>,
+) -> Option<Progress> {
+    let mut progress = run(server, session, (bytes, replies), false)?;
+    for _ in 1..MAX_CALLS_PER_COMMIT {
+        let continues = progress.next == Next::Again
+            && !server.engine().is_durable(progress.wait)
+            && replies.len() < WINDOW_BYTES / 4
+            && !session.forward.is_declined
+            && server.may_run_ahead(session);
+        if !continues {
+            break;
+        }
+        session.set_runs_ahead(true);
+        let later = run(server, session, (b"", replies), false)?;
+        // These reads cannot be repeated without the writes before them.
+        session.forward.reads = None;
+        let wait = progress.wait.max(later.wait);
+        progress = Progress { wait, took: progress.took + later.took, ..later };
+    }
+    Some(progress)
 }
 
 fn text(bytes: &[u8]) -> String {
@@ -222,7 +251,7 @@ impl Inbound {
         let Some(Stream { session: Some(session), replies, .. }) = self.streams.get_mut(&id) else {
             return;
         };
-        let progress = run(&self.server, session, (bytes, replies), false);
+        let progress = run_ahead(&self.server, session, bytes, replies);
         self.send_or_hold(id, progress);
     }
 

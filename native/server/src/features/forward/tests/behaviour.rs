@@ -421,3 +421,24 @@ fn a_blocked_feed_consumer_moves_to_the_next_leader() {
         assert!(reply.contains("[event set db 0 key k type string expires_at nil"), "{reply}");
     }
 }
+
+#[test]
+fn a_round_that_takes_several_calls_is_answered_in_order() {
+    let (mut world, [mut client]) = start([1]);
+    world.servers[0].has_long_limits.store(false, SeqCst);
+    let expected: Vec<String> = (1..=3000).map(|count| count.to_string()).collect();
+    assert_eq!(client.run(&mut world, &["INCR n"; 3000].join(";")), expected.join("; "));
+}
+
+#[test]
+fn commands_behind_held_replies_are_not_sent_to_the_next_leader() {
+    let (mut world, [mut client, mut other]) = start([0, 1]);
+    world.change_leader(1, true);
+    client.session.set_runs_ahead(true);
+    let input = b"INCR n\r\n";
+    let progress = world.servers[0].execute(&mut client.session, input, &mut Vec::new(), true);
+    world.exchange();
+    assert_eq!(other.run(&mut world, "GET n"), "nil");
+    client.proceed(&progress.next, b"");
+    assert_eq!(client.receive(&mut world, 1), "1");
+}

@@ -230,6 +230,11 @@ impl Export {
         max_bytes: usize,
         rejected: &[u8],
     ) -> Result<Batch, CopyError> {
+        // Only the copy yields the disk to clients. A move that caught up slowly might never end.
+        let max_bytes = match self.is_scanning(server) {
+            true => server.engine().pacer().next_step(max_bytes),
+            false => max_bytes,
+        };
         check_session(server, self.leadership)?;
         // The log is read only as far as it is committed.
         server.wait_for_commit(server.engine().written())?;
