@@ -481,6 +481,13 @@ defmodule FerricStore.Native do
   @spec is_in_doubt(session()) :: boolean()
   defnif is_in_doubt(session)
 
+  @doc """
+  Charges the memory of the replies that the caller has collected to its session, until the next
+  call. Returns whether it may collect more.
+  """
+  @spec charge_collected(session(), non_neg_integer()) :: boolean()
+  defnif charge_collected(session, bytes)
+
   @doc "Ends the wait of a client for a key, if it has not ended yet."
   @spec end_wait(session()) :: :ok
   defnif end_wait(session)

@@ -57,9 +57,15 @@ function Memory({
   cache_bytes,
   cold_segments,
   tier_cold_reads,
+  search_memory_bytes,
+  request_bytes,
+  client_bytes,
+  unexplained_bytes,
+  memory_refusals,
 }) {
+  const used = memory_bytes + search_memory_bytes + request_bytes + client_bytes;
   return (
-    <Card title="Memory" note={`${size(memory_bytes)} of a budget of ${size(max_memory)}.`}>
+    <Card title="Memory" note={`${size(used)} of a budget of ${size(max_memory)}.`}>
       <Shares
         total={max_memory}
         parts={{
@@ -68,9 +74,19 @@ function Memory({
           "Cache of cold records": cache_bytes,
           Index: index_bytes,
           "Large collections": memory_bytes - index_bytes - buffer_bytes - warm_bytes - cache_bytes,
+          Search: search_memory_bytes,
+          "Running commands": request_bytes,
+          "Client buffers and scripts": client_bytes,
         }}
       />
-      <Facts facts={{ "Cold segments": count(cold_segments), "Records read from disk": count(tier_cold_reads) }} />
+      <Facts
+        facts={{
+          "Cold segments": count(cold_segments),
+          "Records read from disk": count(tier_cold_reads),
+          "Unexplained memory": size(unexplained_bytes),
+          "Requests refused": count(memory_refusals),
+        }}
+      />
     </Card>
   );
 }

@@ -14,6 +14,11 @@ defmodule FerricStore.REST.Runner do
   # has the same limit for transactions.
   @max_reply_bytes 256 * 1024 * 1024
 
+  # From this size on, they count in the memory budget: twice, because a growing binary is copied.
+  @min_charged_bytes 256 * 1024
+  @out_of_memory "OOM not run: the replies before it fill the memory budget; " <>
+                   "send a shorter pipeline, or raise FERRICSTORE_MAX_MEMORY"
+
   # They would change the session for the next request, which behind a proxy may be somebody else's, or have it wait for messages.
   @refused ~w(AUTH HELLO QUIT RESET SELECT MULTI EXEC DISCARD WATCH UNWATCH SUBSCRIBE PSUBSCRIBE SSUBSCRIBE MONITOR SHUTDOWN FERRICSTORE.REPLAY)
   @refused_of_client ~w(REPLY TRACKING CACHING NO-TOUCH)
@@ -46,8 +51,10 @@ defmodule FerricStore.REST.Runner do
         results = append(results, reply, encoded?)
 
         {results, Session.later(position, wait),
-         stopped || stop(command, reply, byte_size(results))}
+         stopped || stop(command, reply, byte_size(results)) || charge(place, byte_size(results))}
       end)
+
+    if byte_size(results) >= @min_charged_bytes, do: Native.charge_collected(elem(place, 3), 0)
 
     with :ok <- if(position == 0, do: :ok, else: Session.await_durable(place, position)),
          do: {:ok, ["[", results, "]"]}
@@ -92,6 +99,11 @@ defmodule FerricStore.REST.Runner do
     do: {:error, "ERR not run: it is meant for another database, and HTTP has only database 0"}
 
   defp stop(_command, _reply, _bytes), do: nil
+
+  defp charge(_place, bytes) when bytes < @min_charged_bytes, do: nil
+
+  defp charge({_store, _database, _handle, session}, bytes),
+    do: if(Native.charge_collected(session, 2 * bytes), do: nil, else: {:error, @out_of_memory})
 
   defp call(caller, words, index) do
     case admit(words) do

@@ -23,6 +23,7 @@ mod open;
 mod store;
 pub mod tools;
 
+pub use base::account;
 pub use base::clock::{Clock, ManualClock, SystemClock};
 pub use base::io;
 pub use base::platform::trim_memory;
@@ -60,12 +61,12 @@ pub use maintenance::disk::usable_space;
 pub use maintenance::scrub::{Verifier, VerifyError};
 pub use open::offload::offload;
 pub use open::read_only::{ReadOnlyStore, ScanError, TemporaryCopy, Visitor};
+pub use store::access::MAX_REWRITTEN;
 pub use store::access::{
     Access, EarlierCommands, Entry, Hint, Keep, Key, LockUsage, Locked, Op, Order, PinnedObject,
     PinnedValue, Source, ValueInfo, Victim,
 };
 pub use store::access::{Exported, LargeValue, NumberedPage, PageImport};
-pub use store::access::{MAX_REWRITTEN, MAX_REWRITTEN_FOR_META};
 pub use store::core::CLOCK_SETTLING_MS;
 pub use store::corruption::ScrubStatus;
 pub use store::damage::DamagedKey;

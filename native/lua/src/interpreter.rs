@@ -144,6 +144,11 @@ impl Interpreter {
         self.state.runtime().memory.held()
     }
 
+    /// Sets a limit on its memory that applies besides each script's allowance.
+    pub fn set_meter(&self, meter: Option<crate::Meter>) {
+        self.state.runtime().memory.meter.set(meter);
+    }
+
     /// Runs a script and writes its result to `out`.
     pub fn run(
         &self,

@@ -47,6 +47,7 @@ mod watch;
 pub use digest::{Digest, DigestBuildHasher};
 pub use interpreter::{Chunk, End, Failure, Interpreter, Run};
 pub use library::Registered;
+pub use memory::Meter;
 pub use watch::{Allowance, INSTRUCTIONS_PER_CHECK, Stop, Watch};
 
 use ferric_resp::{DoubleFormat, Protocol};

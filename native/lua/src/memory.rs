@@ -22,6 +22,9 @@ const CHUNK_LAYOUT: Layout = match Layout::from_size_align(CHUNK_BYTES, SIZE_CLA
 /// The header of a free block or a chunk: a pointer to the next one in its list.
 struct Link(Option<NonNull<Link>>);
 
+/// Says whether a state may hold this many bytes.
+pub type Meter = fn(usize) -> bool;
+
 /// The memory of a state.
 #[derive(Default)]
 pub(crate) struct Memory {
@@ -31,6 +34,7 @@ pub(crate) struct Memory {
     limit: Cell<usize>,
     /// The running script's limit.
     script_limit: Cell<usize>,
+    pub(crate) meter: Cell<Option<Meter>>,
     /// One free list per size class.
     free: [Cell<Option<NonNull<Link>>>; MAX_SMALL_BYTES / SIZE_CLASS_BYTES],
     /// The list of chunks. The unused part of the first one starts at offset `cut`.
@@ -82,7 +86,16 @@ impl Memory {
     /// Whether `more` additional bytes fit within the enforced limit.
     fn admits(&self, more: usize) -> bool {
         let limit = self.limit.get();
-        limit == 0 || self.held.get().saturating_add(more) <= limit
+        let wanted = self.held.get().saturating_add(more);
+        if limit != 0 && wanted > limit {
+            return false;
+        }
+        let is_denied = self.meter.get().is_some_and(|meter| !meter(wanted));
+        if is_denied && self.script_limit.get() != 0 {
+            // A native function gets its memory, and fails when it returns.
+            self.script_limit.set(1);
+        }
+        limit == 0 || !is_denied
     }
 
     /// Allocates from the global allocator. Returns null on failure.

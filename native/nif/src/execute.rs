@@ -14,7 +14,7 @@ use crate::waiting::{Caller, WaitCondition};
 use crate::{atoms, json, terms, waiting};
 
 /// Reply buffers larger than this are not kept for the next call.
-const MAX_KEPT_REPLY_BYTES: usize = 64 << 10;
+const MAX_KEPT_REPLY_BYTES: usize = 4 << 10;
 /// The number of a command's arguments that fit without a heap allocation.
 const INLINE_ARGS: usize = 8;
 /// A scheduler's time slice in microseconds.
@@ -126,6 +126,13 @@ fn version_of<'a>(
 fn await_barrier<'a>(env: Env<'a>, store: ResourceArc<Store>, reference: Term<'a>) -> Term<'a> {
     let caller = Caller::new(store.messenger, reference);
     waiting::call_after_barrier(env, store.server().engine(), caller)
+}
+
+/// See [`ferric_server::charge_collected`].
+#[rustler::nif]
+fn charge_collected(client: ResourceArc<Client>, bytes: usize) -> bool {
+    let Ok(state) = session_state(&client) else { return true };
+    ferric_server::charge_collected(&client.store.server(), state.session.client(), bytes)
 }
 
 /// See [`Session::is_in_doubt`].

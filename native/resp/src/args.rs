@@ -87,7 +87,7 @@ impl std::fmt::Debug for Args<'_> {
 }
 
 /// Maximum capacity that [`ArgSlices`] keeps between commands.
-const MAX_KEPT_SLICES: usize = 4096;
+const MAX_KEPT_SLICES: usize = 128;
 
 /// A reusable array of slices, for callers that want arguments as `&[&[u8]]`. It allocates only
 /// when a command has more arguments than any before it.

@@ -8,8 +8,10 @@ use crate::multibulk::{self, Outcome, Progress};
 use crate::window::Window;
 use crate::{pool, work};
 
-/// Maximum capacity that an empty buffer keeps, in bytes.
-const MAX_KEPT_BYTES: usize = 64 * 1024;
+/// Maximum capacity that an empty buffer keeps, in bytes. Thousands of connections may be idle.
+const MAX_KEPT_BYTES: usize = 2 * 1024;
+/// A buffer that still has input is not shrunk below this capacity.
+const MIN_SHRUNK_BYTES: usize = 64 * 1024;
 /// Minimum number of bytes copied to complete a command. Any surplus is returned to the input.
 const MIN_COPY_BYTES: usize = 64;
 /// Maximum spare capacity in an unauthenticated client's buffer, in bytes. Such a client may send
@@ -160,8 +162,8 @@ impl Decoder {
             work::add(self.buffered());
             self.buffer.drain(..self.head);
             self.head = 0;
-            if self.buffer.capacity() / 4 > self.buffer.len().max(MAX_KEPT_BYTES / 4) {
-                self.buffer.shrink_to(MAX_KEPT_BYTES);
+            if self.buffer.capacity() / 4 > self.buffer.len().max(MIN_SHRUNK_BYTES / 4) {
+                self.buffer.shrink_to(MIN_SHRUNK_BYTES);
             }
         }
     }

@@ -30,6 +30,22 @@ pub enum Protocol {
 #[derive(Debug)]
 pub struct DeferredLength(usize);
 
+/// Says whether a reply may grow to a length. The second argument is the length of the string that
+/// is being added, or 0.
+pub type Meter = fn(usize, usize) -> bool;
+
+/// A [`Meter`] is asked again after this many bytes.
+const METER_STEP_BYTES: usize = 256 << 10;
+
+#[derive(Debug, Clone, Copy)]
+struct Metering {
+    meter: Meter,
+    /// Where the metered reply begins.
+    start: usize,
+    /// See [`Encoder::set_limit`].
+    limit: usize,
+}
+
 /// Appends replies to a buffer, in the protocol version of the connection. Types that RESP2 lacks
 /// take the form that Redis uses for RESP2 clients.
 #[derive(Debug, Clone, Default)]
@@ -37,8 +53,9 @@ pub struct Encoder {
     buf: Vec<u8>,
     proto: Protocol,
     double_format: DoubleFormat,
-    /// Maximum length of the buffer, in bytes.
+    /// Maximum length of the buffer in bytes, or the length at which the meter is asked.
     limit: usize,
+    metering: Option<Metering>,
     /// The offset of the first string that was omitted because of `limit`.
     missing_at: Option<usize>,
     accepts_gap: bool,
@@ -61,6 +78,7 @@ impl Encoder {
             proto,
             double_format: DoubleFormat::Shortest,
             limit: usize::MAX,
+            metering: None,
             missing_at: None,
             accepts_gap: false,
             gap: None,
@@ -86,6 +104,19 @@ impl Encoder {
         self.limit = limit;
     }
 
+    /// Makes further strings depend on a meter as they do on the limit, which must be set first.
+    pub fn set_meter(&mut self, meter: Option<Meter>) {
+        let limit = self.metering.map_or(self.limit, |metering| metering.limit);
+        let start = self.buf.len();
+        self.metering = meter.map(|meter| Metering { meter, start, limit });
+        self.limit = if meter.is_some() { limit.min(start + METER_STEP_BYTES) } else { limit };
+    }
+
+    /// Frees the memory of a long reply that was discarded.
+    pub fn shrink(&mut self) {
+        self.buf.shrink_to(METER_STEP_BYTES);
+    }
+
     /// Whether a string was omitted because of the limit.
     #[inline]
     pub fn is_overflown(&self) -> bool {
@@ -95,13 +126,25 @@ impl Encoder {
     /// Whether `bytes` more would exceed the limit. Records the first overflow.
     #[inline]
     fn exceeds_limit(&mut self, bytes: usize) -> bool {
-        let full = self.buf.len().saturating_add(bytes) > self.limit;
-        if full && self.missing_at.is_none() {
+        self.buf.len().saturating_add(bytes) > self.limit && self.overflows(bytes, bytes)
+    }
+
+    #[cold]
+    fn overflows(&mut self, bytes: usize, string_len: usize) -> bool {
+        let len = self.buf.len().saturating_add(bytes);
+        if let Some(Metering { meter, start, limit }) = self.metering
+            && len <= limit
+            && meter(len.saturating_sub(start) + METER_STEP_BYTES, string_len)
+        {
+            self.limit = limit.min(len + METER_STEP_BYTES);
+            return false;
+        }
+        if self.missing_at.is_none() {
             self.missing_at = Some(self.buf.len());
             // A placeholder byte, so that truncating to a later offset keeps the overflow.
             self.buf.push(b' ');
         }
-        full
+        true
     }
 
     /// The version replies are written in.
@@ -202,7 +245,7 @@ impl Encoder {
 
     /// Replies that have been encoded elsewhere, in the same protocol.
     pub fn raw(&mut self, replies: &[u8]) {
-        if self.exceeds_limit(replies.len()) {
+        if self.buf.len() + replies.len() > self.limit && self.overflows(replies.len(), 0) {
             return;
         }
         self.buf.extend_from_slice(replies);

@@ -30,7 +30,7 @@ mod work;
 pub use args::{ArgSlices, Args};
 pub use decoder::{Decoder, Feed, Step};
 pub use double::{DoubleFormat, DoubleText};
-pub use encoder::{DeferredLength, Encoder, Protocol};
+pub use encoder::{DeferredLength, Encoder, Meter, Protocol};
 pub use error::ProtocolError;
 pub use inline::words;
 pub use limits::Limits;

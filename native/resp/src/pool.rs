@@ -47,6 +47,11 @@ pub fn release_unused() {
     drop(unused);
 }
 
+/// The capacity of the buffers that wait to be reused.
+pub fn bytes() -> usize {
+    pool().bytes
+}
+
 /// Buffers are freed without this lock.
 fn pool() -> MutexGuard<'static, Pool> {
     POOL.lock().unwrap_or_else(PoisonError::into_inner)

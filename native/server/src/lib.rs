@@ -24,6 +24,7 @@ pub use base::progress::{Exclusive, Next, PinnedReply, Progress};
 pub use base::redaction::has_secrets;
 pub use base::{clock, control, errors, job, listeners, machine, options, platform};
 pub use features::{archive, versions};
+pub use node::buffers::charge_collected;
 pub use node::server::Server;
 pub use node::session::Session;
 pub use node::{catalog, context, discovery, gate, metrics, opening, server, session};

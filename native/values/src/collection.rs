@@ -7,9 +7,7 @@
 
 use std::any::Any;
 
-use ferric_engine::{
-    Entry, Key, Locked, MAX_REWRITTEN_FOR_META, Malformed, Meta, Object, Op, WriteError,
-};
+use ferric_engine::{Entry, Key, Locked, Malformed, Meta, Object, Op, WriteError};
 use smallvec::SmallVec;
 
 use super::Kind;
@@ -290,9 +288,10 @@ impl ValueChange {
         }
     }
 
-    /// Changes the key's type, flags or expiry and keeps its value.
-    pub fn meta(entry: &Entry<'_>, meta: Meta) -> ValueChange {
-        match entry.object.is_some() || entry.value.len() > MAX_REWRITTEN_FOR_META {
+    /// Changes the key's type, flags or expiry and keeps its value. `max_rewritten` is from
+    /// [`Locked::max_rewritten_for_meta`].
+    pub fn meta(entry: &Entry<'_>, meta: Meta, max_rewritten: usize) -> ValueChange {
+        match entry.object.is_some() || entry.value.len() > max_rewritten {
             true => ValueChange::Patch { meta, delta: SmallVec::new() },
             false => ValueChange::put_image(meta, entry.value.to_vec()),
         }

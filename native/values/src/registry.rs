@@ -89,6 +89,14 @@ impl Codec for ValueCodec {
         Kind::of(meta.kind).is_some()
     }
 
+    fn decoded_bytes(&self, meta: Meta, len: u64) -> u64 {
+        match Kind::of(meta.kind) {
+            Some(Kind::Json) => 5 * len,
+            Some(Kind::Hash | Kind::Set | Kind::SortedSet) => 2 * len,
+            _ => len,
+        }
+    }
+
     fn decoder(&self, meta: Meta, len: usize) -> Option<Box<dyn Decoder>> {
         Some(match Kind::of(meta.kind)? {
             _ if is_paged(meta) => return None,

@@ -15,7 +15,9 @@ use ferric_values::{Kind, ValueChange};
 
 use super::sorted_sets::source::Source;
 use crate::fault::{Fault, Outcome};
-use crate::stored::{Lookup, RESULT_TOO_LARGE, Snapshot, edit_draft, put_draft, with_reader};
+use crate::stored::{
+    Lookup, RESULT_TOO_LARGE, Snapshot, charge_copies, edit_draft, put_draft, with_reader,
+};
 
 /// A batch has about this many bytes, and at most this many members.
 const BATCH_BYTES: usize = 256 << 10;
@@ -144,7 +146,7 @@ impl<'e> Output<'e> {
                 all.chunks(MAX_BATCH).try_for_each(|batch| target.add(batch, scoring))
             }
             _ if self.bytes > self.max_bytes => Err(RESULT_TOO_LARGE),
-            _ => Ok(()),
+            _ => charge_copies(self.bytes as u64),
         }
     }
 

@@ -15,6 +15,6 @@ pub use lookup::{Lookup, MAX_COPY, MAX_KEYS};
 pub(crate) use paged::has_pages;
 pub use paged::paged_bytes;
 pub use reply_limit::RESULT_TOO_LARGE;
-pub(crate) use reply_limit::max_result_bytes;
+pub(crate) use reply_limit::{charge_copies, max_result_bytes};
 pub use snapshot::{Snapshot, Values};
 pub use string::{overwritten, overwritten_at, replaced};

@@ -4,6 +4,7 @@
 //! process for all clients. A lower limit would refuse what a value without pages allows.
 
 use ferric_engine::PageReader;
+use ferric_engine::account::{self, Purpose};
 
 use super::Lookup;
 use crate::fault::{Fault, Outcome};
@@ -20,6 +21,14 @@ pub(crate) fn max_result_bytes(pages: &PageReader<'_>) -> u64 {
     pages.memory_budget().max(PART_BYTES as u64)
 }
 
+/// Charges the `bytes` that a command has collected so far, before its write.
+///
+/// # Errors
+/// The account has no memory for them now.
+pub(crate) fn charge_copies(bytes: u64) -> Outcome {
+    if account::grant(Purpose::Copies, bytes) { Ok(()) } else { Err(RESULT_TOO_LARGE) }
+}
+
 impl Lookup<'_> {
     /// Refuses to copy more than the memory budget out of pages. Call it before the result is
     /// built. `bytes` estimates it, and is only called for a long command, because
@@ -29,9 +38,11 @@ impl Lookup<'_> {
     /// The result would be too large.
     #[inline]
     pub fn limit_reply(&self, pages: &PageReader<'_>, bytes: impl FnOnce() -> u64) -> Outcome {
-        if self.is_long() && bytes() > max_result_bytes(pages) {
-            return Err(RESULT_TOO_LARGE);
+        if !self.is_long() {
+            return Ok(());
         }
-        Ok(())
+        let bytes = bytes();
+        let fits = bytes <= max_result_bytes(pages) && account::grant(Purpose::Reserved, bytes);
+        if fits { Ok(()) } else { Err(RESULT_TOO_LARGE) }
     }
 }

@@ -118,3 +118,31 @@ fn a_string_whose_expiry_was_changed_is_still_sent_without_a_copy() {
     assert!(meter::allocated(|| assert_eq!(access.pin_value(&key, |_| true), Some(LEN))) < 4 << 10);
     assert!(access.take_pinned().expect("lent").bytes() == value);
 }
+
+#[test]
+fn a_transaction_renews_values_of_a_few_kilobytes_without_reading_or_writing_them() {
+    const KEYS: u64 = 200;
+    let _shared = meter::shared();
+    for len in [1_500, 12_000] {
+        let mut store = Store::with(|options| options.max_memory = 16 << 20);
+        let value = noise(len);
+        (0..KEYS).for_each(|n| _ = store.call(&[b"SET", n.to_string().as_bytes(), &value]));
+        (0..4).for_each(|_| store.roll_segment());
+        store.compact();
+        let fetched = store.engine().stats().fetched;
+        let logged = store.logged(|store| {
+            store.run("MULTI");
+            (0..KEYS).for_each(|n| _ = store.run(&format!("EXPIREAT {n} {LATER}")));
+            store.run("EXEC");
+        });
+        assert!(logged < KEYS * 200, "{logged}");
+        assert_eq!(store.engine().stats().fetched, fetched);
+        store.run("APPEND 8 x");
+        store.synced();
+        for mut store in [store.crashed(), store.reopened()] {
+            assert_eq!(store.run("EXPIRETIME 7"), format!(":{LATER}"));
+            assert!(store.call(&[b"GET", b"7"]) == bulk(&value));
+            assert!(store.call(&[b"GET", b"8"]) == bulk(&[&value[..], b"x"].concat()));
+        }
+    }
+}

@@ -1,5 +1,6 @@
 //! Layer 1: files, the operating system, clocks and memory primitives. Nothing here knows a store.
 
+pub mod account;
 pub(crate) mod clock;
 pub(crate) mod crc;
 pub(crate) mod deferred_free;

@@ -14,6 +14,7 @@ use std::sync::{Arc, OnceLock};
 use ferric_runtime::sync::Mutex;
 
 use crate::Lsn;
+use crate::base::account::{Account, Purpose};
 use crate::base::io::LockGuard;
 use crate::format::error::{CloseError, OpenError, ReadError};
 use crate::format::record::manifest::Identity;
@@ -131,6 +132,7 @@ impl Engine {
         let (sweeper, maintainer) = (Arc::downgrade(&sweeper), Arc::downgrade(&maintainer));
         let woken = sweeper.clone();
         let wake = move || woken.upgrade().iter().for_each(|sweeper| sweeper.wake());
+        self.account().on_growth(Box::new(wake.clone()));
         self.core.log.on_advance(options.max_memory / BUDGET_CHECKS, Box::new(wake));
         let compaction = maintainer.clone();
         self.core.log.admission.on_demand(Box::new(move || {
@@ -500,7 +502,18 @@ impl Engine {
     /// Sets how much of the memory budget the caller's own structures use. The store's caches
     /// shrink by as much.
     pub fn set_external_memory(&self, bytes: u64) {
-        self.core.residency.memory().external.store(bytes, Ordering::Relaxed);
+        self.account().set(Purpose::Search, bytes);
+    }
+
+    /// The account of the memory that is neither index nor cache.
+    pub fn account(&self) -> &Arc<Account> {
+        self.core.residency.account()
+    }
+
+    /// Waits until the caches have given way to the account's charges, as far as they can within a
+    /// second. The caller must hold no lock and no epoch.
+    pub fn make_room(&self) {
+        self.sweeper.make_room();
     }
 
     /// The time of [`Options::clock`], in Unix milliseconds.

@@ -14,8 +14,6 @@ const MAX_MISSING_BYTES: u64 = 4 << 20;
 const MAX_NAMES: usize = 1 << 16;
 /// About the memory of a name, and what a record takes besides its own bytes.
 const ENTRY_BYTES: u64 = 160;
-/// An object takes about this many times the length of its image.
-const OBJECT_PER_IMAGE: u64 = 2;
 
 /// How much of a key a command needs in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -197,11 +195,11 @@ impl Missing {
         self.lists_mut().base_rewrites.push(value);
     }
 
-    /// Adds a value with an image of about `len` bytes.
-    pub(crate) fn add_value(&mut self, value: ColdValue, len: u64) {
+    /// Adds a value with an image of about `len` bytes, which takes `decoded` as an object.
+    pub(crate) fn add_value(&mut self, value: ColdValue, len: u64, decoded: u64) {
         let ColdValue { space, hash, address, stamp, .. } = value;
         let item = Item { key: (space, hash), address, form: Form::Object(stamp) };
-        if self.fits(len) && self.want(item, len.saturating_mul(OBJECT_PER_IMAGE)) {
+        if self.fits(len) && self.want(item, decoded) {
             self.lists_mut().value_bytes += len;
             self.lists_mut().values.push(value);
         }

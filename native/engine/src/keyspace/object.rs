@@ -177,6 +177,11 @@ pub trait Codec: Send + Sync {
         false
     }
 
+    /// About the memory of the object for an image of `len` bytes.
+    fn decoded_bytes(&self, _meta: Meta, len: u64) -> u64 {
+        len
+    }
+
     /// A decoder for an image of about `len` bytes; `None` if [`Codec::decode`] needs it whole.
     fn decoder(&self, _meta: Meta, _len: usize) -> Option<Box<dyn Decoder>> {
         None

@@ -82,6 +82,9 @@ pub struct Options {
     /// If set, new keys are refused once the index has this many bytes, or exceeds the memory
     /// budget by a quarter.
     pub max_index_memory: Option<u64>,
+    /// The memory that the machine or container has beyond the runtime, if it is known. It limits
+    /// what may exceed the budget: see [`Account::ceiling`](crate::account::Account::ceiling).
+    pub available_memory: Option<u64>,
     /// Called often while the store opens. An error aborts opening before memory runs out.
     pub check_memory: Option<Arc<dyn Fn() -> Result<(), String> + Send + Sync>>,
     /// The identity for a new store that is to share its log with others.
@@ -141,6 +144,7 @@ impl Options {
             usage: Arc::default(),
             replication: None,
             max_index_memory: None,
+            available_memory: None,
             check_memory: None,
             identity: None,
             last_frame: None,

@@ -13,6 +13,9 @@ use crate::inbox::{ConnectionKey, LoopEvent, Returned};
 impl EventLoop {
     /// Registers a wake-up for the event that the command waits for.
     pub(super) fn register_wakeup(&mut self, key: ConnectionKey, next: &Next, missing: Missing) {
+        if matches!(next, Next::Read) {
+            return;
+        }
         let inbox = Arc::clone(&self.inbox);
         let wake = move || inbox.push(LoopEvent::Woken(key));
         let engine = self.server.engine();

@@ -179,6 +179,11 @@ impl Run {
         }
     }
 
+    /// Whether a cursor has rows that it could return now.
+    pub fn has_rows(&self) -> bool {
+        self.sink.row_count() > 0
+    }
+
     /// The number of matches that it goes through.
     pub fn match_count(&self) -> usize {
         self.matches.ids.len()

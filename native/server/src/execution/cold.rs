@@ -65,10 +65,7 @@ pub(crate) fn note_command(
             Some(true) => access.look_for_short_value(&key),
             Some(false) => access.look_for(&key, Part::Name),
             None if names_only || is_overwritten => access.look_for(&key, Part::Name),
-            None if entry.is(Trait::ChangesExpiry) => {
-                access.look_for_short_value(&key);
-                access.look_for(&key, Part::Name);
-            }
+            None if entry.is(Trait::ChangesExpiry) => access.look_for_meta_change(&key),
             None => access.look_for(&key, Part::Value),
         }
         if let Some(element) = element_read(entry, args) {

@@ -3,6 +3,7 @@
 
 pub(crate) mod cold;
 mod executor;
+pub(crate) mod memory;
 pub(crate) mod nested;
 pub(crate) mod once;
 pub(crate) mod redirect;

@@ -7,9 +7,11 @@ mod tests;
 use std::time::Duration;
 
 use ferric_commands::table::{CommandEntry, Trait};
+use ferric_engine::account::{Purpose, SMALL_WORK_BYTES};
 use ferric_runtime::time;
 
 use crate::execution::cold::{self, Keyspace};
+use crate::execution::memory;
 use crate::execution::run::{ExecutionEnv, run};
 use crate::node::context::{Args, Context, Fault, Invocation, Outcome, Rerun};
 use crate::state::statistics::key_profile::Cost;
@@ -30,6 +32,14 @@ pub(crate) fn nested(
     if !ctx.long && server.may_take_long(entry, args) {
         return Err(Fault::Rerun(Rerun::Long));
     }
+    let is_charged = ctx.long && ctx.access.is_in_transaction();
+    if is_charged {
+        memory::charge_writes(ctx.access, args)?;
+    } else if ctx.access.pending_bytes() + ctx.reply.len() > SMALL_WORK_BYTES as usize
+        && ctx.access.is_in_transaction()
+    {
+        return Err(Fault::Rerun(Rerun::Long));
+    }
     if ctx.long && entry.is(Trait::DependsOnAllKeys) {
         ctx.access.depend_on_all_keys();
     }
@@ -44,20 +54,26 @@ pub(crate) fn nested(
     let (events, lookup_mark) = (ctx.events.len(), ctx.lookups.mark());
     let mut fetched = ferric_engine::WorkingSet::default();
     let outcome = loop {
-        let outcome = run(
-            ExecutionEnv {
-                access: &mut *ctx.access,
-                reply: &mut *ctx.reply,
-                lookups: ctx.lookups,
-                events: ctx.events,
-                now_us: ctx.now_us,
-                long: ctx.long,
-                in_script: ctx.in_script || of_script,
-                prepared: Default::default(),
-            },
-            &mut Invocation { server, session, entry },
-            args,
-        );
+        let mut attempt = || {
+            run(
+                ExecutionEnv {
+                    access: &mut *ctx.access,
+                    reply: &mut *ctx.reply,
+                    lookups: ctx.lookups,
+                    events: ctx.events,
+                    now_us: ctx.now_us,
+                    long: ctx.long,
+                    in_script: ctx.in_script || of_script,
+                    prepared: Default::default(),
+                },
+                &mut Invocation { server, session, entry },
+                args,
+            )
+        };
+        let outcome = match is_charged {
+            true => memory::limited(memory::refusable(entry, true), attempt),
+            false => attempt(),
+        };
         if outcome != Err(Fault::Rerun(Rerun::Cold)) || !ctx.access.is_in_transaction() {
             break outcome;
         }
@@ -72,6 +88,7 @@ pub(crate) fn nested(
         ctx.events.rewind(events);
         ctx.lookups.rewind(lookup_mark);
         ctx.access.wait_keeping(&mut fetched);
+        memory::charge(Purpose::Fetched, fetched.charged_bytes())?;
     };
     session.skip_seeds(1);
     let (text, counted) = match outcome {
@@ -81,6 +98,9 @@ pub(crate) fn nested(
         Err(Fault::Counted(text)) => (Some(text), true),
         Err(fault) => return Err(fault),
     };
+    if is_charged {
+        memory::charge_writes(ctx.access, &[])?;
+    }
     if let Some(text) = &text {
         ctx.reply.truncate(mark);
         ctx.reply.error_bytes(text);

@@ -4,7 +4,10 @@
 //! no more memory than the commands did. Beyond that the commands wait instead, in the query
 //! buffer, so a few bytes of `GET` cannot be turned into gigabytes of replies.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+
+use ferric_engine::account::{Purpose, SMALL_WORK_BYTES};
 
 use crate::base::clock::steady_ms;
 use crate::node::server::Server;
@@ -13,6 +16,82 @@ use crate::state::clients::output_limits::OutputLimit;
 
 /// Bytes of replies that may always be buffered for a normal client, however little it has sent.
 const MIN_OUTPUT_ALLOWANCE: usize = 64 << 10;
+
+/// A client's charge is updated at once if it is wrong by this much, and otherwise every second.
+pub(crate) const CHARGE_STEP_BYTES: usize = 256 << 10;
+
+/// The bytes with which a client counts in the memory account.
+fn bytes_of(client: &Client) -> u64 {
+    let sent = client.reply_bytes.load(Relaxed).saturating_sub(client.unsent.load(Relaxed));
+    // Subscribers share their messages: see `charge_all`.
+    let own = client.memory().saturating_sub(client.mailbox().bytes());
+    (own + sent + client.collected_bytes.load(Relaxed)) as u64
+}
+
+/// Notes a reply that is on its way to the client's transport.
+pub(crate) fn note_reply(client: &Client, bytes: usize) {
+    client.reply_bytes.fetch_max(bytes, Relaxed);
+}
+
+/// Ends [`note_reply`] for a reply that was sent at once, which the transport does not report.
+pub(crate) fn forget_sent_reply(client: &Client) {
+    if client.unsent.load(Relaxed) == 0 {
+        client.reply_bytes.store(0, Relaxed);
+    }
+}
+
+/// Updates the charge of a client whose buffers have changed. True if it has grown.
+#[inline(never)]
+pub(crate) fn charge_client(server: &Server, client: &Client) -> bool {
+    let bytes = bytes_of(client);
+    let mut charge = client.charge.lock();
+    let before = charge.bytes();
+    if before.abs_diff(bytes) >= CHARGE_STEP_BYTES as u64 {
+        charge.set(server.engine().account(), bytes);
+    }
+    charge.bytes() > before
+}
+
+/// [`charge_client`] outside a command. Disconnects clients before they exhaust the machine.
+#[inline(never)]
+pub(crate) fn charge_buffers(server: &Server, client: &Client) {
+    let account = server.engine().account();
+    if charge_client(server, client) && account.bytes(Purpose::Clients) > account.ceiling() {
+        server.dismiss(steady_ms());
+    }
+}
+
+/// Charges the small changes of all clients, and what is kept for reuse.
+pub(super) fn charge_all(server: &Server, clients: &[Arc<Client>]) {
+    let account = server.engine().account();
+    for client in clients {
+        forget_sent_reply(client);
+        let bytes = bytes_of(client);
+        client.charge.lock().set(account, bytes);
+    }
+    let (_, sources, interpreters) = server.node.scripts.statistics();
+    // The longest mailbox stands for all, because their sum counts a message once per subscriber.
+    let messages = clients.iter().map(|client| client.mailbox().bytes()).max().unwrap_or(0);
+    let shared = sources + interpreters + messages + ferric_resp::pool::bytes();
+    account.set(Purpose::Idle, shared as u64);
+}
+
+/// Charges the `bytes` of replies that the application has collected for a client. Returns whether
+/// it may collect more.
+pub fn charge_collected(server: &Server, client: &Client, bytes: usize) -> bool {
+    let before = client.collected_bytes.swap(bytes, Relaxed);
+    // What is no longer being collected is about to be sent.
+    client.reply_bytes.store(before.saturating_sub(bytes), Relaxed);
+    charge_client(server, client);
+    let account = server.engine().account();
+    let all = account.work_bytes() + account.bytes(Purpose::Clients);
+    let bytes = bytes as u64;
+    let fits = bytes <= SMALL_WORK_BYTES || bytes <= account.limit() && all <= account.ceiling();
+    if !fits {
+        account.count_refusal();
+    }
+    fits
+}
 
 impl Server {
     /// Bytes of replies that may be buffered for a client before its further commands have to wait.
@@ -44,6 +123,9 @@ impl Server {
         if unsent < was_unsent {
             client.note_streamed();
         }
+        note_reply(client, unsent);
+        forget_sent_reply(client);
+        charge_buffers(self, client);
         let growth = (queued + unsent).saturating_sub(before);
         if growth == 0 {
             return;

@@ -1,11 +1,14 @@
 //! Disconnects clients: idle ones (`timeout`), slow readers (`client-output-buffer-limit`), those
 //! that stop reading a streamed reply, and the largest when all together use too much memory
-//! (`maxmemory-clients`).
+//! (`maxmemory-clients`, or all that the machine has).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use ferric_engine::account::Purpose;
+
 use crate::base::control::Control;
+use crate::node::buffers::charge_all;
 use crate::node::server::Server;
 use crate::state::clients::streaming::STALLED;
 use crate::state::clients::{Client, Transport};
@@ -56,6 +59,14 @@ impl Server {
         let (timeout_s, limit) = (config.tunables().timeout_s.get(), clients_memory_limit(self));
         let limits = config.output_limits();
         let clients = self.clients().list();
+        charge_all(self, &clients);
+        let account = self.engine().account();
+        let ceiling = usize::try_from(account.ceiling()).unwrap_or(usize::MAX);
+        let is_exhausted = account.bytes(Purpose::Clients) > account.ceiling();
+        let (limit, name) = match is_exhausted && (limit == 0 || limit > ceiling) {
+            true => (ceiling, "the memory of the machine or container"),
+            false => (limit, "maxmemory-clients"),
+        };
         let must_disconnect = |client: &Arc<Client>| {
             let is_slow = client.is_too_slow(self.output_limit_of(client), now_ms)
                 || client.mailbox().is_overdue(limits.pubsub(), now_ms);
@@ -84,7 +95,7 @@ impl Server {
             if !largest.no_evict.load(Relaxed) {
                 total -= largest.memory().min(total);
                 largest.log_disconnect(&format!(
-                    "all clients together exceed maxmemory-clients, and this one uses {} bytes",
+                    "all clients together exceed {name}, and this one uses {} bytes",
                     largest.memory()
                 ));
                 evicted.push(largest);

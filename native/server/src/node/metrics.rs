@@ -4,9 +4,11 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use ferric_engine::account::{Account, Purpose};
 use ferric_engine::{Counters, Stats};
 use ferric_sharding::{Phase, Record};
 
+use crate::node::memory_use::MemoryUse;
 use crate::node::server::Server;
 
 /// The metrics of a store that are one number without labels. A new row needs none of the options,
@@ -83,6 +85,16 @@ pub const METRICS: &[Metric] = &[
         |s| s.stats.mapped_bytes),
     gauge("cache_bytes", "Memory used by the read cache, within the budget.",
         |s| s.stats.cache_bytes),
+    gauge("request_bytes", "Memory of running commands, transactions and scripts, within the budget.",
+        |s| s.account().work_bytes() + s.account().bytes(Purpose::Decoding)),
+    gauge("client_bytes", "Memory of clients' buffers and cached scripts, within the budget.",
+        |s| s.account().bytes(Purpose::Clients) + s.account().bytes(Purpose::Idle)),
+    gauge("unexplained_bytes", "Resident memory that neither the runtime nor the budget explains.",
+        |s| MemoryUse::of(s.server, s.stats).lost),
+    counter("memory_waits", "Commands that started again after waiting for memory.",
+        |s| s.account().waits()),
+    counter("memory_refusals", "Requests that were refused because they did not fit in memory.",
+        |s| s.account().refusals()),
     counter("cache_hits", "Lookups served from the read cache.", |s| s.stats.cache_hits),
     counter("cache_evictions", "Records evicted from the read cache.", |s| s.stats.cache_evictions),
     counter("tier_cold_reads", "Records fetched from disk for commands.", |s| s.stats.fetched),
@@ -195,6 +207,10 @@ pub struct Sources<'a> {
 }
 
 impl Sources<'_> {
+    fn account(&self) -> &Account {
+        self.server.engine().account()
+    }
+
     fn counters(&self) -> &Counters {
         self.server.engine().counters()
     }

@@ -1,7 +1,7 @@
 //! Layer 3: `Server`, `Session` and the context of a command, with the operations that span several
 //! registries. Nothing here runs a command.
 
-mod buffers;
+pub(crate) mod buffers;
 pub mod catalog;
 pub mod context;
 pub(crate) mod disconnect;
@@ -11,6 +11,7 @@ pub(crate) mod forward;
 pub mod gate;
 pub(crate) mod groups;
 mod housekeeping;
+pub(crate) mod memory_use;
 pub mod metrics;
 pub(crate) mod min_replicas;
 pub(crate) mod observer;

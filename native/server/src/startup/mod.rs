@@ -11,7 +11,6 @@ use ferric_engine::{OpenError, Options};
 
 use crate::base::options::ServerOptions;
 use crate::commands;
-use crate::commands::administration::memory_use::measure_runtime;
 use crate::features::archive::start_archiving;
 use crate::features::export::slots::remove_unfinished_exports;
 use crate::features::groups::alone::open_group_alone;
@@ -21,6 +20,7 @@ use crate::node::catalog::copied::copy_catalog_after_outage;
 use crate::node::catalog::libraries::copy_libraries_after_outage;
 use crate::node::catalog::node::{discard_catalog, lead_catalog};
 use crate::node::file_copies::{record_at_start, recover};
+use crate::node::memory_use::measure_runtime;
 use crate::node::min_replicas::warn_if_replicas_are_required;
 use crate::node::observer::KeyspaceObserver;
 use crate::node::opening::{Opening, open_engine};

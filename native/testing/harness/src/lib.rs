@@ -26,6 +26,7 @@ pub mod import;
 pub mod large;
 pub mod machine;
 pub mod memory;
+pub mod memory_mix;
 pub mod options;
 pub mod power_cut;
 pub mod report;

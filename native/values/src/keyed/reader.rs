@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 
 use bumpalo::Bump;
+use ferric_engine::account::{self, Purpose};
 use ferric_engine::{PageError, PageSource};
 
 use crate::wire::MAX_NUMBER;
@@ -88,7 +89,11 @@ impl Read for ElementReader<'_> {
         let (sum, longest) = self.bytes.get();
         let (sum, longest) = (sum + bytes.len(), longest.max(bytes.len()));
         self.bytes.set((sum, longest));
-        if sum - longest > self.max_bytes {
+        // A reader without a limit reads a small part, and its caller expects no refusal.
+        let is_denied = || {
+            self.max_bytes != usize::MAX && !account::grant(Purpose::Copies, (sum - longest) as u64)
+        };
+        if sum - longest > self.max_bytes || is_denied() {
             self.fault.set(Some(ReadFault::TooMuch));
             return None;
         }

@@ -19,7 +19,9 @@ use crate::context::{Args, Context};
 use crate::families::sorted_sets::limits::Limits;
 use crate::families::sorted_sets::store::{Entries, replace};
 use crate::fault::{Fault, Outcome};
-use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, RESULT_TOO_LARGE, max_result_bytes};
+use crate::stored::{
+    Lookup, MAX_COPY, MAX_KEYS, RESULT_TOO_LARGE, charge_copies, max_result_bytes,
+};
 
 /// With COUNT, the matches from pages are cut down to it whenever they have doubled, and take at
 /// least this many bytes. Up to there, equidistant members are chosen as Redis chooses them.
@@ -200,7 +202,7 @@ fn find<'v>(
                     arrange(&mut found, options);
                     copied_bytes = found.iter().map(Found::copied_bytes).sum();
                 }
-                if copied_bytes > max_bytes {
+                if copied_bytes > max_bytes || charge_copies(copied_bytes).is_err() {
                     return ControlFlow::Break(Some(RESULT_TOO_LARGE));
                 }
                 prune_at = prune_at.max(2 * copied_bytes);

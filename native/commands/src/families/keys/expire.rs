@@ -167,8 +167,9 @@ fn change_meta(
         lookup.note_use(locked, key)?;
         ValueChange::Patch { meta, delta: Default::default() }
     } else {
+        let max_rewritten = locked.max_rewritten_for_meta();
         let Some(entry) = lookup.modify(locked, key)? else { return Ok(()) };
-        ValueChange::meta(&entry, meta)
+        ValueChange::meta(&entry, meta, max_rewritten)
     };
     commit(locked, &[(*key, change)])
 }

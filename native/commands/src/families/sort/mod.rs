@@ -18,7 +18,9 @@ use crate::context::{Args, Context};
 use crate::families::key_specs::key;
 use crate::fault::{Fault, Outcome, WRONG_TYPE};
 use crate::notifications::Class;
-use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, clear, commit_as, has_pages, paged_bytes};
+use crate::stored::{
+    Lookup, MAX_COPY, MAX_KEYS, charge_copies, clear, commit_as, has_pages, paged_bytes,
+};
 use crate::table::{Begin, Command, Find, Flag, KeySpec};
 
 const NOT_A_SCORE: Fault = Fault::error("ERR One or more scores can't be converted into double");
@@ -216,6 +218,7 @@ fn load(
     let kept = if is_own_weight && has_pages(&entry) { wanted.min(from + count) } else { wanted };
     let share = |bytes: u64| bytes / len.max(1) as u64 * kept as u64;
     lookup.limit_reply(pages, || paged_bytes(&entry).map_or(0, share))?;
+    charge_copies(share(paged_bytes(&entry).unwrap_or(0) + entry.image_len() as u64))?;
     let (mut read_bytes, mut prune_at) = (0, MIN_PRUNED_BYTES);
     registry::elements(&entry, first, wanted, pages, &mut |element| {
         elements.push(element);

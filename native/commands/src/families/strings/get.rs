@@ -95,6 +95,7 @@ pub fn getex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (key, lookup, now) = (ctx.key(args[1]), Lookup::new(ctx), ctx.now_ms());
     let passed = ctx.expiry_clock_ms();
     let mut locked = ctx.access.acquire(&key)?;
+    let max_rewritten = locked.max_rewritten_for_meta();
     let Some(entry) = lookup.read_string(&mut locked, &key)? else {
         ctx.reply.null();
         return Ok(());
@@ -123,7 +124,7 @@ pub fn getex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         return Ok(());
     }
     let name = if meta.expiry_ms == 0 { "persist" } else { "expire" };
-    let change = ValueChange::meta(&entry, meta);
+    let change = ValueChange::meta(&entry, meta, max_rewritten);
     commit_as(&mut locked, ctx.events, (Class::Generic, name), key, change)
 }
 

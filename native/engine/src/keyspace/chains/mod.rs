@@ -504,7 +504,7 @@ impl HeapGauge {
     }
 
     /// Memory of chains without an object, in bytes.
-    fn idle(&self) -> u64 {
+    pub(crate) fn idle(&self) -> u64 {
         self.0.idle.load(Ordering::Relaxed)
     }
 

@@ -19,7 +19,7 @@ use crate::keyspace::working_set::WorkingSet;
 /// `MAX_LOADING_BYTES`, unless a single object is larger.
 const LOADING_PART: u64 = 4;
 const MAX_LOADING_BYTES: u64 = 64 << 20;
-/// Chains without an object may take this fraction (1/n) of the object budget. Beyond that, small
+/// Chains without an object may take this fraction (1/n) of the capacity. Beyond that, small
 /// images are always rewritten.
 const IDLE_PART: u64 = 8;
 /// Objects other than the kept ones get at least this fraction (1/n) of the capacity.
@@ -248,7 +248,7 @@ impl Objects {
 
     /// Whether chains without an object exceed their share of the budget.
     pub(crate) fn is_untidy(&self) -> bool {
-        self.heap.idle() > self.limit() / IDLE_PART
+        self.heap.idle() > self.capacity() / IDLE_PART
     }
 
     /// The log position at which the running base rewrite began; `u64::MAX` if there is none. Its

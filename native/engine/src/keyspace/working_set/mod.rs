@@ -18,10 +18,11 @@ mod turns;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ferric_runtime::random::HashSet;
+use ferric_runtime::random::{HashMap, HashSet};
 use ferric_runtime::sim;
 use ferric_runtime::sync::Mutex;
 
+use crate::base::account::{self, Account, Purpose, SMALL_WORK_BYTES};
 use crate::keyspace::fetch::Waiter;
 pub(crate) use pins::{KeyId, PinnedKeys};
 use turns::{Charge, Turns};
@@ -74,6 +75,12 @@ impl WorkingSet {
         self.0.is_none()
     }
 
+    /// The bytes with which it counts in the memory account; 0 unless it is large.
+    pub fn charged_bytes(&self) -> u64 {
+        let Some(holder) = &self.0 else { return 0 };
+        holder.progress.lock().excess.as_ref().map_or(0, |excess| excess.charge.bytes())
+    }
+
     /// Its state in a store. What it held of another store is released.
     pub(crate) fn holder(&mut self, sets: &Arc<WorkingSets>) -> Arc<Holder> {
         self.0.take_if(|holder| !Arc::ptr_eq(&holder.sets, sets));
@@ -98,6 +105,36 @@ struct Progress {
     needed: HashSet<Item>,
     fetches_in_flight: u32,
     futile_restarts: u32,
+    needed_bytes: u64,
+    excess: Option<Box<Excess>>,
+}
+
+/// What a command has asked for beyond [`SMALL_WORK_BYTES`].
+struct Excess {
+    /// By key, because an object takes the place of its record.
+    sizes: HashMap<KeyId, u64>,
+    total: u64,
+    /// One value may have any size, and is not charged.
+    largest: u64,
+    charge: account::Charge,
+}
+
+impl Progress {
+    fn count(&mut self, key: KeyId, bytes: u64, account: &Arc<Account>) {
+        self.needed_bytes += bytes;
+        if self.needed_bytes <= SMALL_WORK_BYTES {
+            return;
+        }
+        let excess = self.excess.get_or_insert_with(|| {
+            let charge = account::Charge::new(Purpose::Fetched);
+            Box::new(Excess { sizes: HashMap::default(), total: 0, largest: 0, charge })
+        });
+        let size = excess.sizes.entry(key).or_default();
+        excess.total += bytes.saturating_sub(*size);
+        *size = bytes.max(*size);
+        excess.largest = excess.largest.max(bytes);
+        excess.charge.set(account, excess.total - excess.largest);
+    }
 }
 
 impl std::fmt::Debug for Holder {
@@ -147,6 +184,7 @@ impl Holder {
                 charge.ahead.push(item.key);
             } else if progress.needed.insert(item) {
                 charge.needed_bytes += bytes;
+                progress.count(item.key, bytes, &self.sets.account);
             } else {
                 continue;
             }
@@ -178,6 +216,7 @@ impl Drop for Holder {
 /// The working sets of a store.
 pub(crate) struct WorkingSets {
     pub pins: PinnedKeys,
+    account: Arc<Account>,
     /// May be locked while shards are.
     turns: Mutex<Turns>,
     limit: AtomicU64,
@@ -196,9 +235,10 @@ fn limit_for(capacity: u64) -> u64 {
 
 impl WorkingSets {
     /// For a store with `capacity` bytes of memory for objects and records.
-    pub(crate) fn new(capacity: u64) -> Arc<WorkingSets> {
+    pub(crate) fn new(capacity: u64, account: Arc<Account>) -> Arc<WorkingSets> {
         Arc::new(WorkingSets {
             pins: PinnedKeys::default(),
+            account,
             turns: Mutex::default(),
             limit: limit_for(capacity).into(),
             free_bytes: limit_for(capacity).into(),

@@ -15,7 +15,7 @@ fn wanted(hash: u32, bytes: u64, is_ahead: bool) -> Wanted {
 
 impl Scene {
     fn new() -> Scene {
-        Scene { sets: WorkingSets::new(0), started: Arc::default() }
+        Scene { sets: WorkingSets::new(0, Account::new(u64::MAX, None)), started: Arc::default() }
     }
 
     fn request(&self, set: &mut WorkingSet, wanted: &[Wanted], takes_turns: bool) {

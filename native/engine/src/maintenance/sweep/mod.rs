@@ -16,6 +16,7 @@ mod unnamed;
 mod watchdog;
 
 use crate::base::deferred_free::DeferredFreeQueue;
+use crate::base::platform::trim_memory;
 use crate::log::{Files, Prefaulter};
 use crate::maintenance::disk::Disk;
 use crate::store::access::Access;
@@ -112,6 +113,27 @@ impl Sweeper {
         act()
     }
 
+    /// See [`crate::Engine::make_room`].
+    pub(crate) fn make_room(&self) {
+        // One round sets the limits, and the next sees the objects that were evicted for them.
+        const MAX_ROUNDS: u32 = 3;
+        let account = self.core.residency.account();
+        let deadline = time::now() + Duration::from_secs(1);
+        let objects = || self.core.collections.objects().heap.used();
+        let before = objects();
+        for _ in (0..MAX_ROUNDS).take_while(|_| !account.has_room_for(0)) {
+            self.after_round(deadline, || ());
+            // A script that holds a shard has stopped the round, and would stop the eviction too.
+            if time::now() >= deadline {
+                break;
+            }
+            self.core.trim_objects(0);
+        }
+        if account.is_worth_trimming(before.saturating_sub(objects())) {
+            trim_memory();
+        }
+    }
+
     pub(crate) fn stop(&self) {
         *self.stopping.lock() = true;
         self.wake.notify_one();
@@ -137,6 +159,7 @@ impl Sweeper {
             trimmer.observe(
                 shrink_indexes(&self.core),
                 self.core.collections.objects().heap.released(),
+                budget,
             );
             self.release_flushed();
             self.run_periodic_task();

@@ -17,6 +17,10 @@ const TRIM_DELAY_ROUNDS: u32 = 10;
 /// The delay if as much has been freed but use has not fallen, as when objects replace each other.
 /// That may continue indefinitely, and trimmed pages are faulted in again.
 const CHURN_DELAY_ROUNDS: u32 = 50;
+/// There is no delay once the budget divided by this has been freed, and the minimum. An arena of
+/// the allocator cannot use what another has freed.
+const URGENT_DIVISOR: u64 = 4;
+const MIN_URGENT_BYTES: u64 = 16 << 20;
 
 /// Rounds over which the growth of the indexes is measured.
 const GROWTH_ROUNDS: u32 = 10;
@@ -133,7 +137,10 @@ pub(super) struct HeapTrimmer {
 
 impl HeapTrimmer {
     /// Called once per round with the bytes in use, and those that have ever been freed.
-    pub(super) fn observe(&mut self, used: u64, released: u64) {
+    pub(super) fn observe(&mut self, used: u64, released: u64, budget: u64) {
+        if released - self.released > (budget / URGENT_DIVISOR).max(MIN_URGENT_BYTES) {
+            self.churn_rounds = CHURN_DELAY_ROUNDS + 1;
+        }
         if self.is_due(used, released) {
             trim_memory();
         }

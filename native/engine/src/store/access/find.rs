@@ -171,6 +171,14 @@ impl Access<'_> {
         self.missing.max_len = None;
     }
 
+    /// [`Access::look_for`] what a change of the key's expiry needs.
+    pub fn look_for_meta_change(&mut self, key: &Key<'_>) {
+        self.missing.max_len = Some(self.max_rewritten_for_meta() as u32);
+        self.look_for_value(key);
+        self.missing.max_len = None;
+        self.look_for(key, Part::Name);
+    }
+
     fn note_missing(&mut self, shard: &Shard, key: &Key<'_>, part: Part) {
         // Only what is noted as missing matters here; the command handles everything else.
         if let Ok(Some(found)) = self.find(shard, key, part)
@@ -353,7 +361,7 @@ impl Access<'_> {
         }
         match ChainLocation::of(slot.address()) {
             None => self.missing.add(number, space, slot, part),
-            Some(_) => self.note_value(number, space, slot, 0, slot.size_bound()),
+            Some(_) => self.note_value(number, space, slot, 0, (slot.size_bound(), slot.weight())),
         }
         ReadError::Cold
     }

@@ -34,11 +34,18 @@ pub(super) enum Need {
 }
 
 impl Access<'_> {
-    /// Notes that the value of a slot, about `len` bytes long, has to be loaded as an object.
-    /// `stamp` is that of its chain, 0 without one.
-    pub(super) fn note_value(&mut self, shard: u16, space: u32, slot: Slot, stamp: u64, len: u64) {
+    /// Notes that the value of a slot, `len` bytes long and `decoded` in memory, has to be loaded
+    /// as an object. `stamp` is that of its chain, 0 without one.
+    pub(super) fn note_value(
+        &mut self,
+        shard: u16,
+        space: u32,
+        slot: Slot,
+        stamp: u64,
+        (len, decoded): (u64, u64),
+    ) {
         let (hash, address) = (slot.hash(), slot.address());
-        self.missing.add_value(ColdValue { shard, space, hash, address, stamp }, len);
+        self.missing.add_value(ColdValue { shard, space, hash, address, stamp }, len, decoded);
     }
 
     /// Returns the preparation that the key's value needs. If that is too slow for the calling
@@ -86,7 +93,8 @@ impl Access<'_> {
             }
             Location::Lost(_) => return Err(ReadError::Damaged),
         };
-        self.note_value(key.shard, space.id, found.slot, stamp, len);
+        let decoded = self.core.collections.codec().decoded_bytes(found.meta, len);
+        self.note_value(key.shard, space.id, found.slot, stamp, (len, decoded));
         Err(ReadError::Cold)
     }
 }

@@ -15,6 +15,9 @@ type Text = SmallVec<[u8; 64]>;
 /// Up to this many keys are searched linearly; more are found by their hashes.
 const MAX_LINEAR_KEYS: usize = 16;
 
+/// The memory of a change besides its key and value: itself, and its entries in the commit's lists.
+pub(super) const CHANGE_BYTES: usize = size_of::<Change>() + 384;
+
 /// The pending writes. Keys are addressed by the numbers that their spaces had before the
 /// transaction.
 #[derive(Default)]
@@ -89,6 +92,19 @@ impl Change {
     /// Whether the stored value stays as it is, with other metadata.
     pub(super) fn changes_only_meta(&self) -> bool {
         matches!(&self.value, Value::Delta(deltas) if deltas.is_empty())
+    }
+
+    /// About its peak memory, with its copy in the log, and the length of its value.
+    pub(super) fn memory(&self) -> (usize, usize) {
+        let (len, decoded) = match &self.value {
+            Value::Gone => (0, 0),
+            Value::Object(object) => (object.image_len(), object.heap_bytes()),
+            Value::Image(text)
+            | Value::Delta(text)
+            | Value::Patched(text, _)
+            | Value::Borrowed(text, _) => (text.len(), 0),
+        };
+        (CHANGE_BYTES + 2 * self.key.len() + len + len.max(decoded), len)
     }
 
     /// Gives up a borrowed object. The deltas stay.
@@ -225,6 +241,10 @@ impl Pending {
     #[inline]
     pub(super) fn at(&mut self, place: usize) -> &mut Change {
         &mut self.changes[place]
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.changes.len()
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = &Change> {

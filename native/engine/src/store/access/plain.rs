@@ -2,19 +2,40 @@
 
 use super::find::{Found, Location};
 use super::object::MAX_INLINE_DECODE_BYTES;
-use super::{Key, Locked};
+use super::{Access, Key, Locked};
 use crate::format::error::{ReadError, WriteError};
 use crate::format::record::delta::Member;
 use crate::keyspace::chains::{Chain, Records};
 use crate::keyspace::missing::Part;
 
-/// A value up to this length that is no object takes no deltas: it is put again.
+/// A value up to this length that is no object is put again when its contents change.
 pub const MAX_REWRITTEN: usize = 4 << 10;
-/// Up to this length, putting a value again is also the better way to change its metadata: it costs
-/// about as much as a sync's padding, and the value needs no chain and can be read without a lock.
-pub const MAX_REWRITTEN_FOR_META: usize = 16 << 10;
+/// Up to this length, putting a value again is also the better way to change its metadata: a chain
+/// would take a good part of the value's size in memory, and its reads need the lock.
+const MAX_REWRITTEN_FOR_META: usize = 1 << 10;
+/// The same while chains without an object take more than the budget divided by the divisor. Only
+/// rewriting their values in the background frees them, and clients could outrun that.
+const MAX_REWRITTEN_WHEN_CROWDED: usize = 16 << 10;
+const CROWDED_DIVISOR: u64 = 4;
+/// A collection up to this length that is in memory is decoded when its metadata changes.
+const MAX_DECODED_FOR_META: usize = 16 << 10;
+
+impl Access<'_> {
+    pub(super) fn max_rewritten_for_meta(&self) -> usize {
+        let idle = self.core.collections.objects().heap.idle();
+        match idle > self.core.residency.memory().max() / CROWDED_DIVISOR {
+            true => MAX_REWRITTEN_WHEN_CROWDED,
+            false => MAX_REWRITTEN_FOR_META,
+        }
+    }
+}
 
 impl Locked<'_, '_> {
+    /// The length up to which a value is put again to change its metadata.
+    pub fn max_rewritten_for_meta(&self) -> usize {
+        self.access.max_rewritten_for_meta()
+    }
+
     /// Whether the entry's metadata should be changed with an empty delta.
     pub(super) fn prefers_meta_delta(&self, found: &Found) -> bool {
         let len = match found.value {
@@ -24,6 +45,7 @@ impl Locked<'_, '_> {
             Location::Lost(_) => return false,
         };
         len > MAX_REWRITTEN_FOR_META as u64
+            && len > self.access.max_rewritten_for_meta() as u64
             && self.access.core.collections.codec().takes_deltas(found.meta)
     }
 
@@ -42,15 +64,17 @@ impl Locked<'_, '_> {
         let needs_object = match found.value {
             Location::Record(record) => {
                 let len = record.header().value_len as usize;
-                if len <= MAX_REWRITTEN {
+                if len <= MAX_REWRITTEN && delta_len > 0 {
                     return Err(WriteError::NoObject);
                 }
                 // Otherwise the next read would have to load data that is in memory now.
-                let is_cheap = len <= MAX_INLINE_DECODE_BYTES
-                    && !core.collections.codec().is_object(found.meta, len);
+                let is_object = core.collections.codec().is_object(found.meta, len);
+                let max_len =
+                    if is_object { MAX_DECODED_FOR_META } else { MAX_INLINE_DECODE_BYTES };
+                let is_cheap = len <= max_len;
                 delta_len > 0 || is_cheap && core.collections.objects().has_space()
             }
-            _ if delta_len == 0 && self.prefers_meta_delta(found) => false,
+            Location::Disk if delta_len == 0 => false,
             _ => {
                 let (shard, id) = (&self.shards[position].1, self.space_id(key));
                 return Err(self.access.miss(shard, key.shard, id, found.slot, Part::Value).into());

@@ -20,6 +20,7 @@ use smallvec::SmallVec;
 use super::flush_swap::Arrangement;
 use super::locks::{LockedShards, ascending};
 use super::pending::{Change, Pending, Value};
+use super::pending_memory::PendingMemory;
 use super::tentative::TentativeObject;
 use super::write::check_sizes;
 use super::{Access, Entry, Key, Locked, Op, ValueInfo};
@@ -60,6 +61,7 @@ pub(super) struct Transaction<'e> {
     pending: Pending,
     /// Bytes of keys, values and deltas that were buffered.
     bytes: usize,
+    memory: PendingMemory,
     /// Keys that count as changed though nothing is written, with their old space numbers.
     claimed: Vec<(u16, Box<[u8]>)>,
 }
@@ -89,6 +91,7 @@ impl<'e> Transaction<'e> {
             arrangement: None,
             pending: Pending::default(),
             bytes: 0,
+            memory: PendingMemory::default(),
             claimed: Vec::new(),
         }
     }
@@ -302,8 +305,16 @@ impl<'e> Access<'e> {
     }
 
     /// Bytes of the keys and values that the open transaction has written so far.
+    #[inline]
     pub fn pending_bytes(&self) -> usize {
         self.transaction.as_ref().map_or(0, |transaction| transaction.bytes)
+    }
+
+    /// About the memory that the open transaction needs until it has committed, if it writes `more`
+    /// bytes. Each write is buffered, and then copied into the log.
+    pub fn pending_memory(&mut self, more: usize) -> u64 {
+        let Some(transaction) = &mut self.transaction else { return 0 };
+        (transaction.memory.estimate(&transaction.pending, transaction.bytes) + 2 * more) as u64
     }
 
     /// Whether the transaction needed keys whose shards it has not locked, or that a long command
@@ -546,11 +557,30 @@ impl<'e> Locked<'_, 'e> {
         Ok(before)
     }
 
+    /// Counts the stored object to which an operation adds the first delta. Only a transaction that
+    /// waits for the disk can change more objects than the budget holds.
+    #[cold]
+    fn count_object(&mut self, op: &Op<'_>, place: Option<usize>) {
+        let Op::Patch { key, delta: [_, ..], .. } = op else { return };
+        if place.is_some_and(|place| !self.transaction().pending.at(place).changes_only_meta()) {
+            return;
+        }
+        let key = self.transaction().stored_key(key);
+        let Ok(Some(found)) = self.locate(&key) else { return };
+        let chain = found.handle().and_then(|handle| self.space(&key).chains.get(handle));
+        // A plain record is in the cache while its object is made.
+        let bytes = chain.map_or(2 * found.slot.weight() as usize, |chain| chain.heap());
+        self.transaction().memory.add_object(bytes);
+    }
+
     fn buffer_one(
         &mut self,
         op: &Op<'_>,
         Before { place, stored }: Before,
     ) -> Result<(), WriteError> {
+        if self.transaction().waits {
+            self.count_object(op, place);
+        }
         let (update, codec) = (self.access.update(), self.access.core.collections.codec());
         let transaction = self.transaction();
         let key = transaction.stored_key(op.key());

@@ -330,7 +330,8 @@ impl Locked<'_, '_> {
                 Op::Put { value, .. } => check_sizes(key.bytes, value.len())?,
                 Op::Patch { delta, .. } => {
                     check_sizes(key.bytes, delta.len() + LEAD_LEN)?;
-                    if ops[..number].iter().any(|earlier| earlier.has_key(key)) {
+                    // A batch with `updates` has each key once, and may be too long to search.
+                    if updates.is_empty() && ops[..number].iter().any(|it| it.has_key(key)) {
                         return Err(WriteError::NoObject);
                     }
                 }

@@ -9,8 +9,6 @@ const MIN_INDEX_LIMIT: u64 = 112 << 20;
 pub(crate) struct Budget {
     /// Total limit in bytes; `u64::MAX` if there is none.
     max: AtomicU64,
-    /// See [`Engine::set_external_memory`](crate::Engine::set_external_memory).
-    pub external: AtomicU64,
     /// Whether all segments fit in memory.
     pub all_fits: AtomicBool,
     /// See [`Options::max_index_memory`](crate::Options::max_index_memory).
@@ -25,7 +23,6 @@ impl Budget {
         let all_fits = AtomicBool::new(max == u64::MAX);
         Budget {
             max: AtomicU64::new(max),
-            external: AtomicU64::new(0),
             all_fits,
             max_index,
             max_keys: AtomicU64::new(u64::MAX),

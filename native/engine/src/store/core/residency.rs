@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::budget::Budget;
 use super::name_lookup::Naming;
+use crate::base::account::Account;
 use crate::keyspace::cache::chunks::Chunks;
 use crate::keyspace::fetch::Fetcher;
 use crate::keyspace::working_set::{PinnedKeys, WorkingSets};
@@ -15,6 +16,7 @@ const FETCH_BYTES: u64 = 8 << 20;
 /// The part of [`Core`](super::Core) that decides which records are in memory.
 pub(crate) struct Residency {
     memory: Budget,
+    account: Arc<Account>,
     /// The read cache's memory.
     chunks: Arc<Chunks>,
     fetcher: Arc<Fetcher>,
@@ -24,18 +26,24 @@ pub(crate) struct Residency {
 
 impl Residency {
     pub(super) fn new(options: &Options, chunks: Arc<Chunks>) -> Residency {
+        let account = Account::new(options.max_memory, options.available_memory);
         Residency {
             memory: Budget::new(options.max_memory, options.max_index_memory),
             chunks,
             fetcher: Arc::new(Fetcher::new(FETCH_BYTES, Arc::clone(&options.waiters_called))),
             naming: Naming::default(),
-            working_sets: WorkingSets::new(options.max_memory),
+            working_sets: WorkingSets::new(options.max_memory, Arc::clone(&account)),
+            account,
         }
     }
 
     #[inline]
     pub(crate) fn memory(&self) -> &Budget {
         &self.memory
+    }
+
+    pub(crate) fn account(&self) -> &Arc<Account> {
+        &self.account
     }
 
     #[inline]

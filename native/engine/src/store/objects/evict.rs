@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 
 use super::base_rewrite::{SMALL_IMAGE, locate_chain};
 use super::keep::KEPT_QUARTERS;
+use crate::base::account::SMALL_WORK_BYTES;
 use crate::format::address::ChainLocation;
 use crate::format::record::total_len;
 use crate::keyspace::chains::{Chain, ColdValue, Discarded, IdleCursor};
@@ -55,7 +56,10 @@ impl Chain {
     fn end(&self, save: bool, is_done_with: bool) -> Eviction {
         let (image, deltas) = (self.records.image_len, self.records.deltas);
         let now = self.object.as_ref().map_or(0, |object| object.image_len() as u64);
-        let worth = save || now <= TINY_IMAGE || deltas.bytes >= image / REWRITE_DIVISOR;
+        // A renewed expiry would otherwise cost the value after all.
+        let is_renewed = self.ends_in_meta && deltas.count == 1;
+        let worth =
+            save || now <= TINY_IMAGE && !is_renewed || deltas.bytes >= image / REWRITE_DIVISOR;
         // The chain of a large object remembers its eviction, see [`super::keep`].
         if self.is_rewriting || self.is_large() && !is_done_with {
             Eviction::Stays
@@ -108,7 +112,7 @@ impl Core {
             for (space, part) in shard.spaces.iter().enumerate() {
                 if let Some((handle, chain)) =
                     part.chains.oldest_evictable(part.id, self.residency.pins())
-                    && !is_spared(chain, part.chains.next_newer(handle).is_none(), now_s)
+                    && !self.is_spared(chain, part.chains.next_newer(handle).is_none(), now_s)
                 {
                     ages.push((now_s.saturating_sub(chain.used_s()), number, space));
                 }
@@ -138,7 +142,8 @@ impl Core {
                 return;
             };
             let is_last = chains.next_newer(handle).is_none();
-            if !gone.is_empty() && chain.used_s() > until_s || is_spared(chain, is_last, now_s) {
+            if !gone.is_empty() && chain.used_s() > until_s || self.is_spared(chain, is_last, now_s)
+            {
                 return;
             }
             if self.spares_root(chain, excess - freed, now_s) {
@@ -263,8 +268,14 @@ impl Core {
         space.index.set(place, slot);
         discarded
     }
-}
 
-fn is_spared(chain: &Chain, is_last: bool, now_s: u32) -> bool {
-    is_last && now_s.saturating_sub(chain.used_s()) < SPARED_S
+    fn is_spared(&self, chain: &Chain, is_last: bool, now_s: u32) -> bool {
+        // Beside the kept objects, one more in each table could exceed the budget by far.
+        let objects = self.collections.objects();
+        let left = objects.capacity().saturating_sub(objects.kept());
+        let share = left / self.keyspace.shards().len() as u64;
+        let is_affordable =
+            objects.kept() == 0 || chain.heap() as u64 <= share.max(SMALL_WORK_BYTES);
+        is_last && is_affordable && now_s.saturating_sub(chain.used_s()) < SPARED_S
+    }
 }

@@ -17,8 +17,10 @@ const LARGE_PART: u64 = 128;
 const MIN_LARGE: u64 = 64 << 10;
 /// Kept objects may take this many quarters of the memory for objects and records.
 pub(super) const KEPT_QUARTERS: u64 = 3;
-/// This many objects are kept even if they take more.
+/// This many objects are kept even if they take more: up to `MAX_TOLERATED_BYTES` in all, or if
+/// each exceeds the budget, which no eviction could then restore.
 const ALWAYS_KEPT: usize = 4;
+const MAX_TOLERATED_BYTES: u64 = 32 << 20;
 /// An object counts as in use for the minimum time after a command, plus a second per
 /// `BYTES_PER_SECOND` up to the maximum, so that reloading takes a small part of the time.
 const MIN_IN_USE_S: u32 = 2;
@@ -75,7 +77,9 @@ impl Core {
         let (mut count, mut bytes) = (0, 0);
         for (at, object) in large.iter().enumerate() {
             let is_wanted = object.is_in_use && (object.was_reloaded || largest == Some(at));
-            let keeps = is_wanted && (count < ALWAYS_KEPT || bytes + object.bytes <= share);
+            let total = bytes + object.bytes;
+            let is_tolerated = count == 0 || total <= MAX_TOLERATED_BYTES || object.bytes > budget;
+            let keeps = is_wanted && (total <= share || count < ALWAYS_KEPT && is_tolerated);
             if keeps {
                 (count, bytes) = (count + 1, bytes + object.bytes);
             }

@@ -6,6 +6,7 @@ use crossbeam_epoch::{self as epoch, Guard};
 use ferric_runtime::sync::RwLockReadGuard;
 
 use super::resolve::resolve_one;
+use crate::base::account::{Charge, Purpose};
 use crate::format::address::ChainLocation;
 use crate::format::meta::Meta;
 use crate::format::record::delta::Member;
@@ -101,7 +102,10 @@ pub(super) fn advance(core: &Core, load: &Load) -> bool {
     if load.is_abandoned() {
         return true;
     }
-    core.trim_objects(load.len());
+    let decoded = core.collections.codec().decoded_bytes(load.meta, load.len());
+    let mut charge = Charge::new(Purpose::Decoding);
+    charge.set(core.residency.account(), decoded);
+    core.trim_objects(decoded);
     let object = match load.unreadable().is_some() {
         // A panic of the codec must not end this thread, on which all commands depend.
         false => catch_unwind(AssertUnwindSafe(|| load.decode(core.collections.codec())))

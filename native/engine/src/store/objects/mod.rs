@@ -101,7 +101,7 @@ fn begin_rewrite(core: &Arc<Core>, mut job: RewriteJob) -> Option<(BaseRewrite, 
             let (shared, value) = (Arc::clone(core), job.value);
             let mut missing = Missing::default();
             // Its length does not matter here: the thread limits its loads itself.
-            missing.add_value(value, 0);
+            missing.add_value(value, 0, 0);
             missing.set_holder(job.loaded.holder(core.residency.working_sets()));
             core.fetch(missing, Box::new(move || shared.collections.objects().push_rewrite(job)));
         }

@@ -9,6 +9,7 @@ use ferric_runtime::random::HashSet;
 use ferric_runtime::time;
 
 use super::balance::{Candidate, Plan, Uses, beside, cache_limits, divide, plan};
+use crate::base::account::Purpose;
 use crate::base::io::is_unreadable;
 use crate::format::address::is_in_log;
 use crate::format::record::hint::each_record;
@@ -72,7 +73,8 @@ impl Core {
             self.health.log_once().log(Level::Error, INDEX_TOO_LARGE);
         }
         let left = self.residency.memory().max().saturating_sub(index + open + OVERHEAD_BYTES);
-        let left = left.saturating_sub(self.residency.memory().external.load(Ordering::Relaxed));
+        let account = self.residency.account();
+        let left = left.saturating_sub(account.settle());
         let pages = self.count_pages();
         let left = left - (pages * PAGE_OVERHEAD_BYTES).min(left / PAGE_OVERHEAD_DIVISOR);
         let shares = self.shares(&sealed);
@@ -85,12 +87,16 @@ impl Core {
         self.keep_objects_in_use();
         let used = self.collections.objects().heap.used();
         let (objects, for_records) = divide(left, used, (stored, pages), *uses);
-        self.collections.objects().set_limit(objects);
+        // Chains without an object cannot be evicted, so they must not crowd out the objects.
+        let for_chains = (2 * self.collections.objects().heap.idle()).min(left / 2);
+        self.collections.objects().set_limit(objects.max(for_chains));
         // Freed objects stay resident until the trim, and a conversion holds a snapshot, so records
         // must not take their place.
         let untrimmed = heap_peak.saturating_sub(index + used);
         let is_untrimmed = untrimmed > (left / UNTRIMMED_DIVISOR).max(OVERHEAD_BYTES);
-        let left = for_records.min(beside(left, used + if is_untrimmed { untrimmed } else { 0 }));
+        let heap =
+            used + account.bytes(Purpose::Decoding) + if is_untrimmed { untrimmed } else { 0 };
+        let left = for_records.min(beside(left, heap));
         let count = candidates.len();
         let Plan { warm, cache } = plan(left, candidates);
         let warm: HashSet<u64> = warm.into_iter().collect();
@@ -100,6 +106,10 @@ impl Core {
         self.maintain_names();
         self.limit_cache(cache, stopping);
         self.load_segments(&sealed, &warm, stopping);
+        let segments = self.log.segments.usage(self.log.written());
+        let cached = self.residency.chunks().allocated() + self.collections.objects().heap.used();
+        let resident = index + idle + segments.buffer_bytes + segments.mapped_bytes + cached;
+        account.note_round(self.residency.memory().max(), index + open + OVERHEAD_BYTES, resident);
     }
 
     fn count_pages(&self) -> u64 {

@@ -36,8 +36,8 @@ pub fn warning(budget: u64) -> Option<String> {
 /// and afterwards. A budget above that memory is taken to mean that there is swap space.
 pub fn limit_index(options: &mut Options) {
     let limit = available_here().filter(|limit| options.max_memory <= *limit);
-    options.max_index_memory =
-        Some(limit.map_or(u64::MAX, |it| it.saturating_sub(RUNTIME_BYTES).max(MIN)));
+    options.available_memory = limit.map(|it| it.saturating_sub(RUNTIME_BYTES).max(MIN));
+    options.max_index_memory = Some(options.available_memory.unwrap_or(u64::MAX));
     options.check_memory =
         limit.map(|limit| Arc::new(start_guard(limit, || Os::memory().anonymous)) as _);
 }

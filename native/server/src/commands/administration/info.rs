@@ -7,7 +7,6 @@ use ferric_commands::table;
 use ferric_engine::Stats;
 use ferric_runtime::time;
 
-use super::memory_use::MemoryUse;
 use super::module::{MODULES, Module};
 use super::persistence::last_sync_s;
 use crate::base::clock::steady_ms;
@@ -16,6 +15,7 @@ use crate::commands::discovery::roles;
 use crate::features::archive::archive_info;
 use crate::node::context::{Args, Context, Handlers, Outcome, engine_stats, external_counters};
 use crate::node::discovery::Service;
+use crate::node::memory_use::MemoryUse;
 use crate::node::metrics::{METRICS, Reader, Sources};
 use crate::node::min_replicas::good_replicas;
 use crate::state::clients::Client;

@@ -4,10 +4,11 @@ use StatValue::{Number, Ratio};
 use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_commands::families::help;
 use ferric_commands::stored::paged_bytes;
+use ferric_engine::account::Purpose;
 use ferric_values::pattern::is_option;
 
-use super::memory_use::MemoryUse;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, engine_stats};
+use crate::node::memory_use::MemoryUse;
 
 pub(crate) const HANDLERS: Handlers = &[
     ("memory|doctor", doctor),
@@ -85,6 +86,8 @@ fn stats(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let MemoryUse { used: total, peak, dataset, clients, scripts, lost, .. } = memory;
     let (allocated, resident) = (memory.allocated(), memory.process.resident);
     let fragmentation = memory.fragmentation();
+    let account = ctx.caller.server.engine().account();
+    let charged = |purpose| Number(account.bytes(purpose));
     let fields = [
         ("peak.allocated", Number(peak)),
         ("total.allocated", Number(total)),
@@ -114,6 +117,22 @@ fn stats(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         ("rss-overhead.bytes", Number(0)),
         ("fragmentation", Ratio(fragmentation)),
         ("fragmentation.bytes", Number(lost)),
+        ("budget.total", Number(stats.max_memory)),
+        ("budget.index", Number(stats.index_bytes)),
+        ("budget.segments", Number(stats.buffer_bytes + stats.mapped_bytes)),
+        ("budget.cache", Number(stats.cache_bytes)),
+        ("budget.objects", Number(stats.object_bytes)),
+        ("budget.decoding", charged(Purpose::Decoding)),
+        ("budget.search", Number(ctx.caller.server.search().memory().bytes())),
+        ("budget.transactions", charged(Purpose::Writes)),
+        ("budget.replies", charged(Purpose::Replies)),
+        ("budget.results", charged(Purpose::Copies)),
+        ("budget.scripts", Number(scripts + account.bytes(Purpose::Scripts))),
+        ("budget.clients", Number(clients + memory.pooled)),
+        ("budget.reserved", charged(Purpose::Reserved)),
+        ("requests.limit", Number(account.limit())),
+        ("runtime.bytes", Number(memory.runtime)),
+        ("unexplained.bytes", Number(lost)),
     ];
     ctx.reply.map(fields.len());
     for (name, value) in fields {

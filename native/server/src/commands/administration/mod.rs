@@ -16,7 +16,6 @@ pub(crate) mod latency;
 pub(crate) mod lolwut;
 pub(crate) mod maintenance;
 pub(crate) mod memory;
-pub(crate) mod memory_use;
 pub(crate) mod module;
 pub(crate) mod monitor;
 pub(crate) mod persistence;

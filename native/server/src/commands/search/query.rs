@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ferric_engine::account::Refusable;
 use ferric_resp::{Encoder, Protocol};
 use ferric_runtime::time;
 use ferric_search::{Definition, Delivery, HybridReply, Request, hybrid_searches, no_such_index};
@@ -12,6 +13,7 @@ use super::{
     cursors, default_timeout, fault_of, find, limited_timeout, replies_with_part, view_request,
     with_default_dialect, without_relay_mark,
 };
+use crate::execution::memory;
 use crate::node::context::{Args, Caller, Context, Fault, Handlers, Outcome, Rerun};
 use crate::state::search::index::LiveIndex;
 use crate::state::search::query::{Query, QueryContext};
@@ -73,7 +75,11 @@ fn query(ctx: &mut Context<'_, '_>, args: Args<'_>, parse: Parser) -> Outcome {
     } else if let Some(options) = request.cursor() {
         cursors::open(ctx, (&live, args[1]), query, options)?;
     } else {
-        query.take_reply().write(ctx.reply);
+        let reply = query.take_reply();
+        memory::limited(Refusable::Everything, || {
+            reply.write(ctx.reply);
+            Ok(())
+        })?;
     }
     Ok(())
 }

@@ -15,6 +15,7 @@ use crate::base::errors::OwnError;
 use crate::execution::cold::{self, Keyspace, MAX_COMMANDS};
 use crate::execution::nested::{nested, refuse};
 use crate::execution::once;
+use crate::node::buffers::{CHARGE_STEP_BYTES, charge_client};
 use crate::node::catalog;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::forward::is_for_leader;
@@ -96,6 +97,9 @@ fn exec(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
         Ok(()) => {
             ctx.caller.session.commit(&ctx.caller.server.node.scripts, ctx.access);
             ctx.caller.session.leave_multi();
+            if multi.bytes() > CHARGE_STEP_BYTES {
+                charge_client(ctx.caller.server, ctx.caller.session.client());
+            }
         }
         Err(Fault::Error(_) | Fault::Bytes(_) | Fault::Ended(_) | Fault::Full | Fault::Failed) => {
             ctx.access.roll_back();

@@ -8,15 +8,18 @@ use super::batch::Batch;
 use super::find;
 use crate::base::clock::steady_ms;
 use crate::base::progress::Next;
+use crate::execution::memory;
 use crate::execution::once;
 use crate::execution::redirect;
 use crate::execution::sentinel;
-use crate::node::context::Args;
+use crate::node::buffers::{CHARGE_STEP_BYTES, charge_client};
+use crate::node::context::{Args, Outcome};
 use crate::node::discovery::Service;
 use crate::node::min_replicas::{lacks_replicas_for, requires_replicas};
 use crate::node::seams::{Admission, WriteRequest};
 use crate::state::acl::CallOrigin;
 use crate::state::refusal::{self, Refusal};
+use crate::state::transactions::Multi;
 
 impl Batch<'_> {
     /// Evicts keys before a command. Returns false if their names have to be read from disk on a
@@ -144,7 +147,12 @@ impl Batch<'_> {
     pub(super) fn queue(&mut self, entry: &'static CommandEntry, args: Args<'_>) {
         let limit = self.server.config().max_query();
         let Some(multi) = self.session.multi_mut() else { return };
-        match multi.add(entry, args, limit) {
+        // As in Redis, a transaction that cannot run any more keeps no further commands.
+        let mut added = if multi.refused { Ok(()) } else { multi.add(entry, args, limit) };
+        if multi.bytes() > CHARGE_STEP_BYTES && added.is_ok() {
+            added = self.charge_queue();
+        }
+        match added {
             Ok(()) => {
                 self.reply.raw(b"+QUEUED\r\n");
                 if self.audited {
@@ -152,13 +160,31 @@ impl Batch<'_> {
                 }
             }
             Err(fault) => {
-                multi.refused = true;
+                let mut emptied = Multi::default();
+                emptied.refused = true;
+                self.session.set_multi(Some(emptied));
+                charge_client(self.server, self.session.client());
                 // Nothing has run, so the fault cannot be a rerun.
                 self.handle_fault(fault, None, self.reply.len());
             }
         }
         self.session.end_turn();
         self.session.note_multi();
+    }
+
+    /// Charges a long queue to its client, unless it alone exceeds the limit.
+    #[cold]
+    fn charge_queue(&self) -> Outcome {
+        let account = self.server.engine().account();
+        let is_too_large =
+            |it: &Multi| it.bytes() as u64 > account.limit_with(it.longest_command() as u64);
+        if self.session.multi().is_some_and(is_too_large) && !self.is_already_decided() {
+            account.count_refusal();
+            return Err(memory::TOO_LARGE);
+        }
+        self.session.note_multi();
+        charge_client(self.server, self.session.client());
+        Ok(())
     }
 
     /// Marks the transaction of a refused command as failed, so that EXEC aborts it. If EXEC itself

@@ -8,6 +8,7 @@ use super::not_leader;
 use crate::base::clock::{steady_ms, wall_clock_us};
 use crate::base::control::Control;
 use crate::base::progress::{Next, PinnedReply, Progress};
+use crate::node::buffers::charge_buffers;
 use crate::node::forward::drain::Permit;
 use crate::node::forward::replies::Resumed;
 use crate::node::server::Server;
@@ -215,7 +216,9 @@ fn run_batch<'s>(
     }
     let (wait, took, exclusive) = batch.finish(&next, out, bytes.len(), now_ms);
     drop(batch);
-    session.restore(input);
+    if session.restore(input) {
+        charge_buffers(server, session.client());
+    }
     if matches!(next, Next::Read)
         && let Some(control) = server.after_growth(session.client(), now_ms)
     {

@@ -77,15 +77,7 @@ impl<'c> Batch<'c> {
             self.session.skip_seeds(run.succeeded());
         }
         if self.long && outcome == Err(Fault::Rerun(Rerun::Long)) {
-            self.access.keep_locked(false);
-            self.meter.lookups.forget();
-            self.events.truncate(0);
-            self.reply.truncate(mark);
-            let forward = &self.session.forward;
-            let may_stream = self.takes_streams && (!forward.is_remote || forward.takes_streams);
-            self.session.may_stream = may_stream.then_some(entry.index);
-            (outcome, control) = self.invoke(entry, args, true, None);
-            self.session.may_stream = None;
+            (outcome, control) = self.invoke_long(entry, args, mark);
         }
         if let Some(read) = read {
             outcome = self.validate(read, outcome);
@@ -98,6 +90,7 @@ impl<'c> Batch<'c> {
             Ok(()) => control.map_or(Ran::Done, Ran::Control),
             Err(fault) => {
                 let fault = self.fail_if_script_busy(entry, fault);
+                let fault = self.limit_fetched(entry, fault);
                 self.handle_fault(fault, control, mark)
             }
         };
@@ -143,7 +136,7 @@ impl<'c> Batch<'c> {
 
     /// Calls a command's handler. Unless `long`, the handler must ask for a rerun instead of taking
     /// long. A panic becomes a fault.
-    fn invoke<'a>(
+    pub(super) fn invoke<'a>(
         &mut self,
         entry: &'static CommandEntry,
         args: Args<'a>,

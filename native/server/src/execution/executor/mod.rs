@@ -22,7 +22,10 @@ mod groups;
 mod input;
 mod invoke;
 mod limits;
+mod long;
 mod lookahead;
+#[cfg(test)]
+mod memory_tests;
 mod messages;
 mod meter;
 mod missing;

@@ -2,11 +2,12 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use ferric_engine::account::Refusable;
 use ferric_lua::{End, Failure, Run, Stop};
 use ferric_runtime::time;
 
 use super::host::Commands;
-use crate::execution::cold;
+use crate::execution::{cold, memory};
 use crate::node::context::{Context, Fault, Outcome, Rerun};
 use crate::state::refusal;
 use crate::state::scripts::limits::{CLIENT_THREAD_LIMITS, LONG_LIMITS, SCHEDULER_LIMITS};
@@ -93,6 +94,13 @@ fn finish(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault> 
 
 /// Runs the script in the open transaction. Returns its outcome, or the reason for a rerun.
 fn run_once(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault> {
+    match ctx.long {
+        true => memory::limited(Refusable::Everything, || interpret(ctx, call)),
+        false => interpret(ctx, call),
+    }
+}
+
+fn interpret(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault> {
     let (code, server, long) = (call.code, ctx.caller.server, ctx.long);
     let scripts = &server.node.scripts;
     let mut worker = scripts.pool.take()?;
@@ -118,9 +126,19 @@ fn run_once(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault
     reply.set_protocol(ctx.reply.protocol());
     reply.set_double_format(ctx.reply.double_format());
     inner.set_double_format(ctx.reply.double_format());
+    if long {
+        interpreter.set_meter(Some(memory::grant_script));
+        reply.set_meter(Some(memory::grant_result));
+        inner.set_meter(Some(memory::grant_reply::<1>));
+    }
     let mut commands = Commands::new(ctx, call.keys, (code.flags(), call.read_only), inner);
     let end = interpreter.run(&chunk, &run, &mut commands, reply);
     let Commands { fault, log, .. } = commands;
+    if long {
+        interpreter.set_meter(None);
+        reply.set_meter(None);
+        inner.set_meter(None);
+    }
     ctx.reply.raw(reply.as_slice());
     ctx.now_us = now_us;
     ctx.caller.session.select(db);

@@ -14,6 +14,7 @@ use ferric_engine::ExpiryHold;
 use ferric_resp::{ArgSlices, Decoder, Protocol};
 
 use crate::base::seeds::Seeds;
+use crate::node::buffers::CHARGE_STEP_BYTES;
 use crate::node::catalog::changes::Undo;
 use crate::node::context::HandlerTable;
 use crate::node::discovery::Service;
@@ -361,12 +362,15 @@ impl Session {
         self.client.last_ms.store(now_ms, Relaxed);
     }
 
-    /// Takes the input buffers back after an execution.
-    pub(crate) fn restore(&mut self, input: Input) {
+    /// Takes the input buffers back after an execution. True if they are large, or were before.
+    pub(crate) fn restore(&mut self, input: Input) -> bool {
+        let allocated = input.decoder.allocated();
+        let is_large = allocated + self.client.allocated.load(Relaxed) >= CHARGE_STEP_BYTES;
         self.client.buffered.store(input.decoder.buffered(), Relaxed);
-        self.client.allocated.store(input.decoder.allocated(), Relaxed);
+        self.client.allocated.store(allocated, Relaxed);
         self.client.registration_bytes.store(self.registration_bytes(), Relaxed);
         self.input = input;
+        is_large
     }
 
     /// Memory of the client's watches, subscriptions and tracking prefixes, in bytes.

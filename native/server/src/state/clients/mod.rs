@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU16, AtomicU64, A
 
 use arc_swap::ArcSwap;
 use ferric_commands::{Args, table};
+use ferric_engine::account::{Charge, Purpose};
 use ferric_runtime::sync::Mutex;
 
 use crate::base::clock::steady_ms;
@@ -115,6 +116,12 @@ pub struct Client {
     mailbox: Mailbox,
     /// Bytes of replies that the transport has not been able to send yet.
     pub(crate) unsent: AtomicUsize,
+    /// The peak of `unsent` since it was last 0, because a long reply is freed only as a whole.
+    pub(crate) reply_bytes: AtomicUsize,
+    /// What the application holds for the client: the replies of an HTTP pipeline.
+    pub(crate) collected_bytes: AtomicUsize,
+    /// Its buffers in the memory account.
+    pub(crate) charge: Mutex<Charge>,
     /// Since when `unsent` has exceeded the soft limit, in milliseconds; 0 while it does not.
     slow_since_ms: AtomicU64,
     /// When a streamed reply last advanced, in milliseconds; 0 outside such a reply.
@@ -171,6 +178,9 @@ impl Client {
             subscriptions: Default::default(),
             mailbox: Mailbox::default(),
             unsent: AtomicUsize::new(0),
+            reply_bytes: AtomicUsize::new(0),
+            collected_bytes: AtomicUsize::new(0),
+            charge: Mutex::new(Charge::new(Purpose::Clients)),
             slow_since_ms: AtomicU64::new(0),
             streamed_ms: AtomicU64::new(0),
             tracking: Mode::default(),

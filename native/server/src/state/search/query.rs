@@ -24,6 +24,11 @@ const MAX_RESTARTS: u32 = 8;
 const MAX_QUICK_HITS: usize = 32;
 const MAX_QUICK_BYTES: usize = 64 << 10;
 
+/// A cursor's reply ends early when its rows take the budget divided by this, and the minimum. They
+/// exist twice while the reply is written.
+const CURSOR_REPLY_DIVISOR: u64 = 16;
+const MIN_CURSOR_REPLY_BYTES: u64 = 8 << 20;
+
 const REBUILT: Fault =
     Fault::error("ERR the index has been rebuilt since the query began; repeat the query");
 
@@ -232,10 +237,14 @@ impl Query {
         let mut reader = context.reader(live);
         let now_ms = access.expiry_clock_ms();
         let mut is_verifying = false;
+        let share = context.view.engine.max_memory() / CURSOR_REPLY_DIVISOR;
+        let full_at = self.run.memory_bytes() as u64 + share.max(MIN_CURSOR_REPLY_BYTES);
+        let is_full = |run: &Run| run.memory_bytes() as u64 > full_at && run.has_rows();
         loop {
             match self.run.need() {
                 Need::Nothing => return Ok(()),
                 _ if context.pause_at.is_some_and(|time| time::now() >= time) => return Ok(()),
+                _ if context.pause_at.is_some() && is_full(&self.run) => return Ok(()),
                 Need::Index => {
                     // The copies are older than the next view.
                     *restart.copies = None;

@@ -18,6 +18,8 @@ pub(crate) struct Multi {
     ends: Vec<usize>,
     /// The commands, each with the number of arguments up to its end.
     commands: Vec<(&'static CommandEntry, usize)>,
+    /// The bytes of the longest command.
+    longest: usize,
     /// A command could not be queued, so EXEC must fail.
     pub(crate) refused: bool,
     /// An earlier run used keys that the commands do not name.
@@ -84,6 +86,7 @@ impl Multi {
             self.text.extend_from_slice(arg);
             self.ends.push(self.text.len());
         }
+        self.longest = self.longest.max(len);
         self.commands.push((entry, self.ends.len()));
         Ok(())
     }
@@ -93,6 +96,10 @@ impl Multi {
         self.text.clear();
         self.ends.clear();
         self.commands.clear();
+    }
+
+    pub(crate) fn longest_command(&self) -> usize {
+        self.longest
     }
 
     /// The number of commands.

@@ -182,3 +182,22 @@ fn a_query_whose_hit_keeps_changing_returns_one_state_without_stopping_the_write
     };
     assert_eq!(search_during(&store, "@tag:{a}", move_tag), ("1 d:10 tag a step 0".into(), 2));
 }
+
+#[test]
+fn a_cursor_over_large_documents_ends_its_replies_early() {
+    let _simulation = simulated();
+    let mut store = open_with(SimIo::new(), |it| it.max_memory = 64 << 20);
+    store.write(CREATE);
+    let body = "x".repeat(50_000);
+    (0..400).for_each(|n| _ = store.say(&format!("HSET d:{n} n {n} body {body}")));
+    let mut reply = store.ask("FT.AGGREGATE i * LOAD 1 body WITHCURSOR");
+    let mut counts = Vec::new();
+    loop {
+        counts.push(items(&items(&reply)[0]).len() - 1);
+        match &*text(&items(&reply)[1]) {
+            "0" => break,
+            id => reply = store.ask(&format!("FT.CURSOR READ i {id}")),
+        }
+    }
+    assert!(counts.iter().sum::<usize>() == 400 && counts[0] < 300, "{counts:?}");
+}

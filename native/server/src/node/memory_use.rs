@@ -5,6 +5,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_engine::Stats;
+use ferric_engine::account::Purpose;
 
 use crate::base::platform::{Memory, Os, Platform};
 use crate::node::server::Server;
@@ -18,7 +19,7 @@ pub(crate) fn measure_runtime() {
 }
 
 /// All sizes are in bytes.
-pub(super) struct MemoryUse {
+pub(crate) struct MemoryUse {
     /// `used_memory` and its peak.
     pub used: u64,
     pub peak: u64,
@@ -29,12 +30,15 @@ pub(super) struct MemoryUse {
     /// Cached scripts and their interpreters.
     pub scripts: u64,
     pub process: Memory,
-    /// Resident memory that neither the runtime, the store, clients nor scripts account for.
+    /// The runtime's own memory, and the buffers that wait to be reused.
+    pub runtime: u64,
+    pub pooled: u64,
+    /// Resident memory that neither the runtime, the store nor the account explains.
     pub lost: u64,
 }
 
 impl MemoryUse {
-    pub(super) fn of(server: &Server, stats: &Stats) -> MemoryUse {
+    pub(crate) fn of(server: &Server, stats: &Stats) -> MemoryUse {
         let (used, peak) = server.note_used_memory(stats);
         let index = stats.data_bytes - stats.dataset_bytes();
         let clients = server.clients().list().iter().map(|client| client.memory() as u64).sum();
@@ -44,18 +48,22 @@ impl MemoryUse {
         let runtime = RUNTIME.get().copied().unwrap_or(0);
         // Mapped files are not anonymous memory.
         let store = stats.memory_bytes() - stats.mapped_bytes + server.search().memory().bytes();
-        let lost = process.anonymous.saturating_sub(runtime + store + clients + scripts);
+        let account = server.engine().account();
+        let work = account.work_bytes().saturating_sub(account.bytes(Purpose::Reserved));
+        let pooled = ferric_resp::pool::bytes() as u64;
+        let charged = clients + scripts + pooled + work + account.bytes(Purpose::Decoding);
+        let lost = process.anonymous.saturating_sub(runtime + store + charged);
         let dataset = used.saturating_sub(index);
-        MemoryUse { used, peak, dataset, clients, scripts, process, lost }
+        MemoryUse { used, peak, dataset, clients, scripts, process, runtime, pooled, lost }
     }
 
     /// Resident memory that is accounted for.
-    pub(super) fn allocated(&self) -> u64 {
+    pub(crate) fn allocated(&self) -> u64 {
         self.process.resident.saturating_sub(self.lost)
     }
 
     /// Resident memory in relation to what is accounted for; 1 if nothing is lost.
-    pub(super) fn fragmentation(&self) -> f64 {
+    pub(crate) fn fragmentation(&self) -> f64 {
         1.0 + self.lost as f64 / self.allocated().max(1) as f64
     }
 }

@@ -1,0 +1,245 @@
+//! The account of the memory that grows with requests, and is neither index nor cache.
+//!
+//! Whoever holds such memory has a [`Charge`]. In each round of the budget, the caches shrink by the
+//! sum of all charges. A long command asks before it allocates: see [`Work`].
+
+#[cfg(test)]
+mod tests;
+mod work;
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
+
+pub use work::{Refusable, Shortage, Work, grant, note_value, with_refusals};
+
+/// A command may take this much without asking. The number of threads bounds their sum.
+pub const SMALL_WORK_BYTES: u64 = 4 << 20;
+/// What the runtime leaves of the 128 MiB that a server needs beyond its budget.
+const SLACK_BYTES: u64 = 24 << 20;
+/// However large the indexes are, commands get this much, and the budget divided by the divisor.
+const MIN_LIMIT_BYTES: u64 = 32 << 20;
+const MIN_LIMIT_DIVISOR: u64 = 4;
+
+/// What memory is charged for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// Pending writes of transactions, their copy in the log, and the objects that they change.
+    Writes,
+    /// Replies that are being built.
+    Replies,
+    /// Intermediate results, such as the elements that a command copies out of pages.
+    Copies,
+    /// The values of running scripts.
+    Scripts,
+    /// Set aside for commands that are still growing.
+    Reserved,
+    /// Large working sets. They are in the caches, but cannot be evicted.
+    Fetched,
+    /// Objects that are being decoded.
+    Decoding,
+    /// The input, queued commands and unsent replies of connections.
+    Clients,
+    /// Search indexes, queries and cursors.
+    Search,
+    /// Scripts, interpreters and buffers that are kept for reuse, and undelivered messages.
+    Idle,
+}
+
+const PURPOSES: usize = Purpose::Idle as usize + 1;
+
+impl Purpose {
+    /// Those of a [`Work`], which are the first.
+    const OF_WORK: [Purpose; 5] =
+        [Purpose::Writes, Purpose::Replies, Purpose::Copies, Purpose::Scripts, Purpose::Reserved];
+}
+
+/// The charges of one store, in bytes.
+pub struct Account {
+    charged: [AtomicU64; PURPOSES],
+    /// What the machine or container has beyond the runtime.
+    available: u64,
+    /// The last round's measurements: see [`Account::note_round`].
+    budget: AtomicU64,
+    fixed: AtomicU64,
+    resident: AtomicU64,
+    /// The charges that the caches have last given way to.
+    settled: AtomicU64,
+    start_round: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    waits: AtomicU64,
+    refusals: AtomicU64,
+}
+
+impl Account {
+    pub(crate) fn new(budget: u64, available: Option<u64>) -> Arc<Account> {
+        Arc::new(Account {
+            charged: Default::default(),
+            available: available.unwrap_or(u64::MAX),
+            budget: budget.into(),
+            fixed: 0.into(),
+            resident: 0.into(),
+            settled: 0.into(),
+            start_round: OnceLock::new(),
+            waits: 0.into(),
+            refusals: 0.into(),
+        })
+    }
+
+    /// The sum of the charges for a purpose.
+    pub fn bytes(&self, purpose: Purpose) -> u64 {
+        self.charged[purpose as usize].load(Relaxed)
+    }
+
+    /// Sets the sum for a purpose whose one owner counts for itself, and has no [`Charge`].
+    pub fn set(&self, purpose: Purpose, bytes: u64) {
+        if self.charged[purpose as usize].swap(bytes, Relaxed) < bytes {
+            self.note_growth();
+        }
+    }
+
+    /// The memory of all running commands, without what they have fetched.
+    pub fn work_bytes(&self) -> u64 {
+        Purpose::OF_WORK.into_iter().map(|purpose| self.bytes(purpose)).sum()
+    }
+
+    /// What commands and clients may take together, once the caches have given way.
+    pub fn limit(&self) -> u64 {
+        let budget = self.budget.load(Relaxed);
+        self.left_of(budget).max(budget / MIN_LIMIT_DIVISOR).max(MIN_LIMIT_BYTES)
+    }
+
+    /// What they can take before the machine or container runs out of memory.
+    pub fn ceiling(&self) -> u64 {
+        self.left_of(self.available).max(self.limit())
+    }
+
+    /// The limit for a command whose largest value has this length. A single value may exceed the
+    /// budget, and is copied several times on its way through a script and HTTP.
+    pub fn limit_with(&self, largest_value: u64) -> u64 {
+        const LARGE_DIVISOR: u64 = 4;
+        const MAX_COPIES: u64 = 8;
+        let limit = self.limit();
+        match largest_value > limit / LARGE_DIVISOR {
+            true => limit.saturating_add(largest_value * MAX_COPIES).min(self.ceiling()),
+            false => limit,
+        }
+    }
+
+    /// How often a command has started again after waiting for memory.
+    pub fn waits(&self) -> u64 {
+        self.waits.load(Relaxed)
+    }
+
+    /// How many commands were refused for lack of memory.
+    pub fn refusals(&self) -> u64 {
+        self.refusals.load(Relaxed)
+    }
+
+    /// Counts a refusal that no [`Work`] has caused.
+    pub fn count_refusal(&self) {
+        self.refusals.fetch_add(1, Relaxed);
+    }
+
+    /// Sets how a round of the budget is started early. Only the first call has an effect.
+    pub(crate) fn on_growth(&self, start_round: Box<dyn Fn() + Send + Sync>) {
+        let _ = self.start_round.set(start_round);
+    }
+
+    /// The bytes by which the caches have to shrink in this round.
+    pub(crate) fn settle(&self) -> u64 {
+        self.settled.store(self.total(), Relaxed);
+        // The budget's overhead covers small amounts, which would only make the caches oscillate.
+        let others = self.transient() + self.bytes(Purpose::Idle);
+        others.saturating_sub(SMALL_WORK_BYTES) + self.bytes(Purpose::Search)
+    }
+
+    /// Records the store's own memory: what cannot be evicted, and all that is resident.
+    pub(crate) fn note_round(&self, budget: u64, fixed: u64, resident: u64) {
+        self.budget.store(budget, Relaxed);
+        self.fixed.store(fixed, Relaxed);
+        self.resident.store(resident, Relaxed);
+    }
+
+    /// Whether `more` bytes can be allocated without evicting anything first.
+    pub(crate) fn has_room_for(&self, more: u64) -> bool {
+        let charged = self.total().saturating_sub(self.bytes(Purpose::Fetched));
+        let needed = self.resident.load(Relaxed) + charged + more;
+        needed <= self.budget.load(Relaxed).saturating_add(SLACK_BYTES / 2)
+    }
+
+    /// Whether this much freed heap memory justifies a trim, which takes long in a large heap.
+    pub(crate) fn is_worth_trimming(&self, bytes: u64) -> bool {
+        bytes > (self.budget.load(Relaxed) / 8).max(SMALL_WORK_BYTES)
+    }
+
+    fn total(&self) -> u64 {
+        self.charged.iter().map(|bytes| bytes.load(Relaxed)).sum()
+    }
+
+    /// The charges that end with their requests.
+    fn transient(&self) -> u64 {
+        self.work_bytes() + self.bytes(Purpose::Fetched) + self.bytes(Purpose::Clients)
+    }
+
+    fn left_of(&self, memory: u64) -> u64 {
+        let lasting = self.bytes(Purpose::Search) + self.bytes(Purpose::Idle);
+        memory.saturating_add(SLACK_BYTES).saturating_sub(self.fixed.load(Relaxed) + lasting)
+    }
+
+    fn replace(&self, purpose: Purpose, old: u64, new: u64) {
+        if old != new {
+            self.charged[purpose as usize].fetch_add(new.wrapping_sub(old), Relaxed);
+        }
+        if old < new {
+            self.note_growth();
+        }
+    }
+
+    fn note_growth(&self) {
+        if self.total() > self.settled.load(Relaxed) + SMALL_WORK_BYTES
+            && !self.has_room_for(SLACK_BYTES / 2)
+            && let Some(start_round) = self.start_round.get()
+        {
+            start_round();
+        }
+    }
+}
+
+/// Memory that counts in an account until this is dropped.
+pub struct Charge {
+    purpose: Purpose,
+    held: Option<(Arc<Account>, u64)>,
+}
+
+impl Charge {
+    /// A charge of no bytes.
+    pub const fn new(purpose: Purpose) -> Charge {
+        Charge { purpose, held: None }
+    }
+
+    /// The bytes that are charged.
+    pub fn bytes(&self) -> u64 {
+        self.held.as_ref().map_or(0, |(_, bytes)| *bytes)
+    }
+
+    /// Changes the charge, whatever the limit. It moves to `account` if the store was reopened.
+    pub fn set(&mut self, account: &Arc<Account>, bytes: u64) {
+        match &mut self.held {
+            Some((own, old)) if Arc::ptr_eq(own, account) => {
+                own.replace(self.purpose, std::mem::replace(old, bytes), bytes);
+            }
+            _ => {
+                account.replace(self.purpose, 0, bytes);
+                *self = Charge { purpose: self.purpose, held: Some((Arc::clone(account), bytes)) };
+            }
+        }
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        if let Some((account, bytes)) = &self.held {
+            account.replace(self.purpose, *bytes, 0);
+        }
+    }
+}

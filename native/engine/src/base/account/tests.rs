@@ -1,0 +1,85 @@
+use ferric_runtime::sim;
+
+use super::*;
+
+const MIB: u64 = 1 << 20;
+const BUDGET: u64 = 100 * MIB;
+
+fn ask(purpose: Purpose, mebibytes: u64) -> Option<Shortage> {
+    let (is_granted, shortage) =
+        with_refusals(Refusable::Everything, || grant(purpose, mebibytes * MIB));
+    assert_eq!(is_granted, shortage.is_none());
+    shortage
+}
+
+fn charge(account: &Arc<Account>, purpose: Purpose, mebibytes: u64) -> Charge {
+    let mut charge = Charge::new(purpose);
+    charge.set(account, mebibytes * MIB);
+    charge
+}
+
+#[test]
+fn the_parts_of_a_command_share_one_limit_and_end_with_it() {
+    let account = Account::new(BUDGET, None);
+    let work = Work::begin(&account, 0);
+    assert_eq!(ask(Purpose::Writes, 70), None);
+    assert_eq!(ask(Purpose::Replies, 70), Some(Shortage::TooLarge));
+    assert_eq!(account.total(), 70 * MIB);
+    drop(work);
+    assert_eq!((account.total(), account.refusals()), (0, 1));
+}
+
+#[test]
+fn the_caches_give_way_before_memory_is_granted() {
+    let account = Account::new(BUDGET, None);
+    account.note_round(BUDGET, 0, BUDGET);
+    let mut work = Work::begin(&account, 0);
+    assert_eq!(ask(Purpose::Replies, 20), Some(Shortage::Temporary));
+    work.wait();
+    assert!(account.settle() > 50 * MIB);
+    assert_eq!(ask(Purpose::Replies, 50), None);
+}
+
+#[test]
+fn a_command_that_may_have_written_is_charged_but_not_denied() {
+    let account = Account::new(BUDGET, None);
+    let _work = Work::begin(&account, 0);
+    let granted = with_refusals(Refusable::Copies, || grant(Purpose::Replies, 2 * BUDGET));
+    assert_eq!((granted, account.total()), ((true, None), 2 * BUDGET));
+}
+
+#[test]
+fn one_value_may_exceed_the_budget_but_not_the_container() {
+    for (available, expected) in [(None, None), (Some(2 * BUDGET), Some(Shortage::TooLarge))] {
+        let account = Account::new(BUDGET, available);
+        let mut work = Work::begin(&account, 0);
+        note_value(300 << 20);
+        if ask(Purpose::Replies, 300) == Some(Shortage::Temporary) {
+            work.wait();
+        }
+        assert_eq!(ask(Purpose::Replies, 300), expected);
+    }
+}
+
+#[test]
+fn clients_that_do_not_read_stop_others_only_if_the_container_is_full() {
+    for (available, expected) in [(None, None), (Some(2 * BUDGET), Some(Shortage::Crowded))] {
+        sim::run(1, move || {
+            let account = Account::new(BUDGET, available);
+            let _unread = charge(&account, Purpose::Clients, 220);
+            let mut work = Work::begin(&account, 0);
+            assert_eq!(ask(Purpose::Replies, 1), None);
+            assert_eq!(ask(Purpose::Replies, 20), Some(Shortage::Temporary));
+            work.wait();
+            assert_eq!(ask(Purpose::Replies, 20), expected);
+        });
+    }
+}
+
+#[test]
+fn a_charge_moves_to_the_account_of_a_reopened_store() {
+    let [old, new] = [(); 2].map(|()| Account::new(BUDGET, None));
+    let mut charge = charge(&old, Purpose::Clients, 5);
+    charge.set(&new, MIB);
+    assert_eq!((old.total(), new.total()), (0, MIB));
+}

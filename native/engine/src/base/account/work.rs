@@ -1,0 +1,267 @@
+//! The memory of the long command that a thread is running.
+//!
+//! Code that is about to allocate calls [`grant`]. It holds locks, so it cannot wait there. If the
+//! answer is no, the command ends without an effect, as for a cold key, and its executor waits and
+//! runs it again, or refuses it.
+//!
+//! The state belongs to the thread, because the encoder and Lua's allocator know nothing of the
+//! store, and short commands should not pay for carrying it.
+
+use std::cell::RefCell;
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use ferric_runtime::thread;
+
+use super::{Account, Purpose, SMALL_WORK_BYTES};
+use crate::base::platform::trim_memory;
+
+/// Charges are multiples of this, so that most calls leave the shared account alone.
+const STEP_BYTES: u64 = 256 << 10;
+/// A command that starts again gets this many times what it had reached, so that the repeated work
+/// is a fraction of the whole.
+const GROWTH_FACTOR: u64 = 3;
+/// After this many waits for the caches, a command goes ahead whether they have shrunk or not.
+const MAX_EVICTIONS: u32 = 8;
+/// How long a command waits for others in all, and how much of that for clients to read.
+const MAX_WAIT: Duration = Duration::from_secs(10);
+const MAX_WAIT_FOR_CLIENTS: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+thread_local!(static RUNNING: RefCell<Option<State>> = const { RefCell::new(None) });
+
+/// Why memory was not granted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shortage {
+    /// The caches or other requests have it. The command can run again after [`Work::wait`].
+    Temporary,
+    /// Other requests have held it for too long.
+    Crowded,
+    /// The command alone exceeds the limit.
+    TooLarge,
+}
+
+/// Which requests for memory may be denied. The others are charged in any case.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusable {
+    /// None, because the command may have had an effect.
+    Nothing,
+    /// Copies and reservations, which precede a command's write and make it fail.
+    Copies,
+    /// All, because the caller can discard what the command has done.
+    Everything,
+}
+
+struct State {
+    account: Arc<Account>,
+    /// The charges for [`Purpose::OF_WORK`]: the peak of each in this attempt.
+    parts: [u64; Purpose::OF_WORK.len()],
+    /// What the command holds through other charges: its queue, and its working set.
+    queued: u64,
+    fetched: u64,
+    largest_value: u64,
+    refusable: Refusable,
+    /// Once set, it stays for the rest of the attempt.
+    shortage: Option<Shortage>,
+    /// The sum of the parts that was denied.
+    wanted: u64,
+    waited: Duration,
+    evictions: u32,
+}
+
+/// Makes [`grant`] charge an account, until this is dropped.
+pub struct Work(PhantomData<*const ()>);
+
+impl Work {
+    /// Begins a command whose `queued` commands are already charged to its client.
+    pub fn begin(account: &Arc<Account>, queued: u64) -> Work {
+        RUNNING.set(Some(State {
+            account: Arc::clone(account),
+            parts: Default::default(),
+            queued,
+            fetched: 0,
+            largest_value: 0,
+            refusable: Refusable::Nothing,
+            shortage: None,
+            wanted: 0,
+            waited: Duration::ZERO,
+            evictions: 0,
+        }));
+        Work(PhantomData)
+    }
+
+    /// Why the running attempt was denied memory, if it was.
+    pub fn shortage(&self) -> Option<Shortage> {
+        with_state(|state| state.shortage).flatten()
+    }
+
+    /// Reserves memory for another attempt, when others have released enough. Then the caller must
+    /// let the caches shrink. It must hold no lock.
+    pub fn wait(&mut self) {
+        with_state(|state| {
+            state.account.waits.fetch_add(1, Relaxed);
+            state.release();
+        });
+        while with_state(State::reserve) == Some(false) {
+            thread::sleep(POLL_INTERVAL);
+        }
+    }
+}
+
+impl Drop for Work {
+    fn drop(&mut self) {
+        let Some(mut state) = RUNNING.take() else { return };
+        if matches!(state.shortage, Some(Shortage::Crowded | Shortage::TooLarge)) {
+            state.account.count_refusal();
+        }
+        state.release();
+    }
+}
+
+/// Whether the running command may hold `bytes` in all for a purpose of [`Work`], or in its working
+/// set for [`Purpose::Fetched`]. Always true outside a [`Work`].
+#[inline]
+pub fn grant(purpose: Purpose, bytes: u64) -> bool {
+    bytes < STEP_BYTES || grant_much(purpose, bytes)
+}
+
+#[cold]
+fn grant_much(purpose: Purpose, bytes: u64) -> bool {
+    with_state(|state| state.grant(purpose, bytes)).unwrap_or(true)
+}
+
+/// Notes that the running command handles one value of this length: see [`Account::limit_with`].
+#[inline]
+pub fn note_value(len: usize) {
+    if len as u64 > SMALL_WORK_BYTES {
+        with_state(|state| state.largest_value = state.largest_value.max(len as u64));
+    }
+}
+
+/// Runs part of a command, and returns with its result why it was denied memory, if it was.
+pub fn with_refusals<R>(refusable: Refusable, run: impl FnOnce() -> R) -> (R, Option<Shortage>) {
+    let outer = with_state(|state| std::mem::replace(&mut state.refusable, refusable));
+    let result = run();
+    let shortage = with_state(|state| {
+        state.refusable = outer?;
+        state.shortage
+    });
+    (result, shortage.flatten())
+}
+
+fn with_state<R>(act: impl FnOnce(&mut State) -> R) -> Option<R> {
+    RUNNING.with_borrow_mut(|state| state.as_mut().map(act))
+}
+
+impl State {
+    fn grant(&mut self, purpose: Purpose, bytes: u64) -> bool {
+        let may_refuse = match self.refusable {
+            Refusable::Nothing => false,
+            Refusable::Copies => matches!(purpose, Purpose::Copies | Purpose::Reserved),
+            Refusable::Everything => true,
+        };
+        if may_refuse && self.shortage.is_some() {
+            return false;
+        }
+        if purpose == Purpose::Fetched {
+            self.fetched = bytes;
+            let is_refused = may_refuse && self.used() >= self.own_limit();
+            self.shortage = self.shortage.or(is_refused.then_some(Shortage::TooLarge));
+            return !is_refused;
+        }
+        let bytes = bytes.next_multiple_of(STEP_BYTES);
+        let more = bytes.saturating_sub(self.parts[purpose as usize]);
+        let reserved = match purpose {
+            Purpose::Reserved => 0,
+            _ => self.parts[Purpose::Reserved as usize],
+        };
+        if may_refuse && more > reserved {
+            self.wanted = self.charged() + more - reserved;
+            self.shortage = self.check(more - reserved);
+            if self.shortage.is_some() {
+                return false;
+            }
+        }
+        if more > 0 {
+            self.set(Purpose::Reserved, reserved.saturating_sub(more));
+            self.set(purpose, bytes);
+        }
+        true
+    }
+
+    /// What keeps the charges from growing by `more` bytes, to `wanted`.
+    fn check(&self, more: u64) -> Option<Shortage> {
+        if self.wanted <= SMALL_WORK_BYTES {
+            return None;
+        }
+        if self.wanted > self.own_limit() {
+            return Some(Shortage::TooLarge);
+        }
+        if self.wanted > self.share() {
+            let may_wait = self.waited < MAX_WAIT;
+            return Some(if may_wait { Shortage::Temporary } else { Shortage::Crowded });
+        }
+        let may_evict = self.evictions < MAX_EVICTIONS && self.charged() < self.account.limit();
+        (may_evict && !self.account.has_room_for(more)).then_some(Shortage::Temporary)
+    }
+
+    /// What its parts may take if nothing else is charged.
+    fn own_limit(&self) -> u64 {
+        self.account.limit_with(self.largest_value).saturating_sub(self.queued + self.fetched)
+    }
+
+    /// What they may take beside the others' charges.
+    fn share(&self) -> u64 {
+        let account = &self.account;
+        let own = self.queued + self.fetched;
+        let others = account.transient().saturating_sub(self.charged() + own);
+        // A client that never reads must not stop the others, while the machine has the memory.
+        let ignored = match self.waited < MAX_WAIT_FOR_CLIENTS {
+            true => 0,
+            false => account.bytes(Purpose::Clients).saturating_sub(self.queued),
+        };
+        let others = others.saturating_sub(SMALL_WORK_BYTES);
+        let within_limit = self.own_limit().saturating_sub(others.saturating_sub(ignored));
+        within_limit.min(account.ceiling().saturating_sub(others + own))
+    }
+
+    /// False if the command has to wait longer.
+    fn reserve(&mut self) -> bool {
+        let share = self.share();
+        if self.wanted <= share {
+            let ample = (self.wanted * GROWTH_FACTOR).min(share).min(self.account.limit());
+            self.set(Purpose::Reserved, ample.max(self.wanted));
+            self.evictions += 1;
+        } else if self.waited < MAX_WAIT && self.wanted <= self.own_limit() {
+            self.waited += POLL_INTERVAL;
+            return false;
+        }
+        // Each attempt counts as a wait, which bounds their number.
+        self.waited += POLL_INTERVAL * self.evictions.max(1);
+        self.shortage = None;
+        true
+    }
+
+    fn release(&mut self) {
+        // The allocator would keep what was freed, while the caches grow back into its place.
+        if self.account.is_worth_trimming(self.used()) {
+            trim_memory();
+        }
+        Purpose::OF_WORK.into_iter().for_each(|purpose| self.set(purpose, 0));
+    }
+
+    fn charged(&self) -> u64 {
+        self.parts.iter().sum()
+    }
+
+    fn used(&self) -> u64 {
+        self.charged() - self.parts[Purpose::Reserved as usize]
+    }
+
+    fn set(&mut self, purpose: Purpose, bytes: u64) {
+        let old = std::mem::replace(&mut self.parts[purpose as usize], bytes);
+        self.account.replace(purpose, old, bytes);
+    }
+}

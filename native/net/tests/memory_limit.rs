@@ -1,0 +1,163 @@
+//! The [memory mix](ferric_harness::memory_mix) on cold data of ten budgets, with an allocator that
+//! counts. `FERRIC_TEST_ROUNDS` multiplies the budget, the data and the clients, and adds random
+//! steps over many keys.
+
+use std::alloc::{GlobalAlloc, Layout, System};
+use std::cell::Cell;
+use std::net::TcpListener;
+use std::sync::atomic::{AtomicIsize, Ordering::Relaxed};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use ferric_engine::Durability;
+use ferric_engine::io::{Backend, open_backend};
+use ferric_harness::memory_mix::{Command, Failure, Mix, errors_in};
+use ferric_net::{Host, Network, Options};
+use ferric_resp::Value;
+use ferric_server::testing::local_peer;
+use ferric_server::{Next, Server, ServerOptions, Session};
+use ferric_test_support::{Receive, TempDir, first_seed, rounds};
+
+const MIB: u64 = 1 << 20;
+/// Of the promised 128 MiB beyond the budget. The rest is for the Erlang VM.
+const BEYOND_BUDGET: u64 = 64 * MIB;
+
+static LIVE: AtomicIsize = AtomicIsize::new(0);
+static PEAK: AtomicIsize = AtomicIsize::new(0);
+
+thread_local!(static IS_CLIENT: Cell<bool> = const { Cell::new(false) });
+
+/// Counts the heap of the server's threads.
+struct Meter;
+
+fn count(bytes: isize) {
+    if !IS_CLIENT.get() {
+        PEAK.fetch_max(LIVE.fetch_add(bytes, Relaxed) + bytes, Relaxed);
+    }
+}
+
+// SAFETY: every call is passed on unchanged to the system's allocator.
+unsafe impl GlobalAlloc for Meter {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        count(layout.size() as isize);
+        // SAFETY: the caller upholds the same contract that `System` requires.
+        unsafe { System.alloc(layout) }
+    }
+
+    unsafe fn realloc(&self, at: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        count(size as isize - layout.size() as isize);
+        // SAFETY: as in `alloc`.
+        unsafe { System.realloc(at, layout, size) }
+    }
+
+    unsafe fn dealloc(&self, at: *mut u8, layout: Layout) {
+        count(-(layout.size() as isize));
+        // SAFETY: as in `alloc`.
+        unsafe { System.dealloc(at, layout) }
+    }
+}
+
+#[global_allocator]
+static METER: Meter = Meter;
+
+struct NoHost;
+
+impl Host for NoHost {
+    fn shut_down(&self) {}
+
+    fn failed(&self) {
+        panic!("a thread has failed");
+    }
+
+    fn after_commands(&self) {}
+}
+
+fn as_client<R>(is_client: bool, run: impl FnOnce() -> R) -> R {
+    let before = IS_CLIENT.replace(is_client);
+    let result = run();
+    IS_CLIENT.set(before);
+    result
+}
+
+/// Runs a command as the HTTP API does, and adds the errors in its reply.
+fn call(server: &Server, session: &mut Session, args: &[&[u8]], errors: &mut Vec<String>) {
+    let mut out = Vec::new();
+    let mut is_long = false;
+    loop {
+        let progress = server.call(session, args, &mut out, is_long);
+        is_long = progress.next == Next::Long;
+        let (sender, woken) = mpsc::channel();
+        let wake = move || _ = sender.send(());
+        let waits = match progress.next {
+            Next::Read => break,
+            Next::Cold => {
+                server.engine().fetch(progress.missing, Box::new(wake));
+                true
+            }
+            Next::Busy => server.engine().wait_for_space(Box::new(move |_| wake())).is_none(),
+            Next::Waiting => session.wait_for_job(Box::new(wake)).is_none(),
+            _ => false,
+        };
+        if waits {
+            woken.receive("what the command waits for");
+        }
+    }
+    let reply = || Value::parse(&out).expect("RESP").expect("a reply").0;
+    as_client(true, || errors.extend(errors_in(&reply())));
+}
+
+fn http(server: &Server, commands: &[Command], is_atomic: bool) -> Vec<String> {
+    let mut session = server.connect(local_peer(1)).expect("accepted");
+    session.set_http(256 << 20);
+    let mut errors = Vec::new();
+    let mut run = |args: &[&[u8]]| call(server, &mut session, args, &mut errors);
+    is_atomic.then(|| run(&[b"MULTI"]));
+    commands.iter().for_each(|it| run(&it.iter().map(Vec::as_slice).collect::<Vec<_>>()));
+    is_atomic.then(|| run(&[b"EXEC"]));
+    errors
+}
+
+#[test]
+fn every_kind_of_work_stays_within_the_promised_memory() -> Result<(), Failure> {
+    let budget = rounds(16) * MIB;
+    let directory = TempDir::new();
+    let mut options = ferric_engine::Options::new(directory.path(), open_backend(Backend::Posix)?);
+    options.max_memory = budget;
+    options.shards = 2;
+    options.durability = Durability::Async { interval: Duration::from_secs(1) };
+    let server = Arc::new(Server::open(options, ServerOptions::default())?);
+    let options = Options { threads: 2, send_timeout: Duration::from_secs(60) };
+    let network = Network::start(Arc::clone(&server), Arc::new(NoHost), options)?;
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let port = listener.local_addr()?.port();
+    listener.set_nonblocking(true)?;
+    network.listen(listener.into())?;
+
+    let seed = first_seed();
+    let http = |all: &[Command], is_atomic| Ok(as_client(false, || http(&server, all, is_atomic)));
+    let connect = |number| Mix::new(port, &http, 10 * budget as usize, seed.wrapping_add(number));
+    let check = |phase: &str| {
+        let peak = PEAK.swap(0, Relaxed) as u64;
+        // Segments and the read cache are mapped, so the allocator does not see them.
+        let stats = server.engine().stats();
+        let mapped = stats.buffer_bytes + stats.mapped_bytes + stats.cache_bytes;
+        println!("{phase}: a peak of {} MiB, then {} MiB mapped", peak / MIB, mapped / MIB);
+        assert!(peak.max(mapped) <= budget + BEYOND_BUDGET, "{phase} took too much memory");
+    };
+    let mut first = as_client(true, || connect(0))?;
+    as_client(true, || first.load())?;
+    check("loading");
+    as_client(true, || first.run_largest())?;
+    check("the largest steps");
+    assert!((1..first.steps).contains(&first.refused), "{} were refused", first.refused);
+    let wide_percent = 10 * (rounds(1) - 1);
+    let run = |number| as_client(true, || connect(number)?.round(wide_percent, || true));
+    std::thread::scope(|scope| {
+        let clients: Vec<_> = (1..=rounds(1)).map(|n| scope.spawn(move || run(n))).collect();
+        clients.into_iter().try_for_each(|client| client.join().expect("no panic"))
+    })?;
+    check("the mix");
+    assert_eq!(server.engine().account().work_bytes(), 0);
+    network.stop(Duration::ZERO);
+    Ok(())
+}

@@ -1,0 +1,110 @@
+//! Runs a long command within the memory account.
+
+use ferric_commands::table::{CommandEntry, Trait};
+use ferric_engine::account::{self, Purpose, Shortage, Work};
+
+use super::batch::Batch;
+use crate::base::control::Control;
+use crate::execution::memory::{self, HTTP_REPLY_COPIES, grant_reply};
+use crate::node::buffers::{charge_client, forget_sent_reply, note_reply};
+use crate::node::context::{Args, Fault, Outcome, Rerun};
+use crate::state::clients::Transport;
+use crate::state::transactions::Multi;
+
+impl Batch<'_> {
+    /// Runs a command whose reply begins at `mark`, again each time it has had to wait for memory.
+    #[inline(never)]
+    pub(super) fn invoke_long(
+        &mut self,
+        entry: &'static CommandEntry,
+        args: Args<'_>,
+        mark: usize,
+    ) -> (Outcome, Option<Control>) {
+        if self.is_already_decided() {
+            return self.attempt(entry, args, mark);
+        }
+        forget_sent_reply(self.session.client());
+        charge_client(self.server, self.session.client());
+        let engine = self.server.engine();
+        let multi = self.session.multi();
+        let mut work = Work::begin(engine.account(), multi.map_or(0, Multi::bytes) as u64);
+        account::note_value(multi.map_or(0, Multi::longest_command));
+        args.iter().for_each(|arg| account::note_value(arg.len()));
+        account::grant(Purpose::Fetched, self.session.fetched.charged_bytes());
+        loop {
+            let (outcome, control) = self.attempt(entry, args, mark);
+            let is_rerun = outcome == Err(Fault::Rerun(Rerun::Long));
+            if is_rerun && work.shortage() == Some(Shortage::Temporary) {
+                self.access.unpinned(|| {
+                    work.wait();
+                    engine.make_room();
+                });
+                continue;
+            }
+            // The charge passes to the client without a gap, unless the application takes the reply.
+            let len = self.reply.len().saturating_sub(mark);
+            let is_sent_here = self.session.peer().transport != Transport::Embedded
+                && !self.session.forward.is_remote;
+            if is_sent_here && len as u64 > account::SMALL_WORK_BYTES {
+                note_reply(self.session.client(), len);
+            }
+            charge_client(self.server, self.session.client());
+            return (outcome, control);
+        }
+    }
+
+    fn attempt(
+        &mut self,
+        entry: &'static CommandEntry,
+        args: Args<'_>,
+        mark: usize,
+    ) -> (Outcome, Option<Control>) {
+        self.access.keep_locked(false);
+        self.meter.lookups.forget();
+        self.events.truncate(0);
+        self.reply.truncate(mark);
+        let forward = &self.session.forward;
+        let may_stream = self.takes_streams && (!forward.is_remote || forward.takes_streams);
+        self.session.may_stream = may_stream.then_some(entry.index);
+        let is_http = self.session.max_exec_reply != usize::MAX;
+        let meter = if is_http { grant_reply::<HTTP_REPLY_COPIES> } else { grant_reply::<1> };
+        self.reply.set_meter(Some(meter));
+        let mut control = None;
+        let outcome = memory::limited(memory::refusable(entry, false), || {
+            let invoked = self.invoke(entry, args, true, None);
+            control = invoked.1;
+            invoked.0
+        });
+        self.reply.set_meter(None);
+        self.session.may_stream = None;
+        if matches!(outcome, Err(Fault::Rerun(_) | Fault::Ended(_))) {
+            self.session.set_streamed(None);
+            self.reply.truncate(mark);
+            self.reply.shrink();
+        }
+        (outcome, control)
+    }
+
+    /// Refuses a command that stops for yet more keys when those it has fetched fill the budget. A
+    /// transaction stops only a few times.
+    #[cold]
+    pub(super) fn limit_fetched(&self, entry: &CommandEntry, fault: Fault) -> Fault {
+        let account = self.server.engine().account();
+        let is_refused = fault == Fault::Rerun(Rerun::Cold)
+            && self.session.cold_stops() > 0
+            && !entry.is(Trait::RunsTransaction)
+            && !self.is_already_decided()
+            && self.session.fetched.charged_bytes() > account.limit();
+        if !is_refused {
+            return fault;
+        }
+        account.count_refusal();
+        memory::TOO_LARGE
+    }
+
+    /// Whether the command has succeeded on the leader, or on the server whose log is replayed. Its
+    /// sender could do nothing about a refusal.
+    pub(super) fn is_already_decided(&self) -> bool {
+        self.session.is_replaying() || self.session.running.answer.is_some()
+    }
+}

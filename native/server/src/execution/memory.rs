@@ -1,0 +1,86 @@
+//! Applies the [memory account](ferric_engine::account) to commands.
+//!
+//! Only long commands are charged. Any other moves to a worker before it takes much memory.
+
+use ferric_commands::table::{CommandEntry, Flag};
+use ferric_engine::Access;
+use ferric_engine::account::{self, Purpose, Refusable, Shortage};
+
+use crate::node::context::{Args, Fault, Outcome, Rerun};
+
+pub(crate) const TOO_LARGE: Fault = Fault::Ended(
+    "OOM the request needs more than the memory budget allows, and had no effect; divide it into \
+     smaller ones, or raise FERRICSTORE_MAX_MEMORY",
+);
+const CROWDED: Fault = Fault::Ended(
+    "OOM other requests are using the memory budget, and this one had no effect; try again, or \
+     raise FERRICSTORE_MAX_MEMORY",
+);
+
+/// An HTTP reply also exists as terms and as JSON.
+pub(super) const HTTP_REPLY_COPIES: usize = 3;
+
+/// Which memory may be denied to a command. A command about the server can have effects that no
+/// rollback undoes, so it calls [`limited`] itself.
+pub(super) fn refusable(entry: &CommandEntry, is_in_transaction: bool) -> Refusable {
+    match entry.command.handler {
+        None => Refusable::Nothing,
+        Some(_) if is_in_transaction || entry.has(Flag::Readonly) => Refusable::Everything,
+        Some(_) => Refusable::Copies,
+    }
+}
+
+/// Runs part of a command.
+///
+/// # Errors
+/// Its own, unless it was denied memory. Then it is refused, or has to run again.
+pub(crate) fn limited<R>(
+    refusable: Refusable,
+    run: impl FnOnce() -> Result<R, Fault>,
+) -> Result<R, Fault> {
+    let (result, shortage) = account::with_refusals(refusable, run);
+    let is_void = match refusable {
+        Refusable::Nothing => false,
+        Refusable::Copies => result.is_err(),
+        Refusable::Everything => true,
+    };
+    match shortage.filter(|_| is_void) {
+        None => result,
+        Some(Shortage::Temporary) => Err(Fault::Rerun(Rerun::Long)),
+        Some(Shortage::Crowded) => Err(CROWDED),
+        Some(Shortage::TooLarge) => Err(TOO_LARGE),
+    }
+}
+
+/// Charges `bytes` in all for a purpose, to a command that can still be discarded.
+///
+/// # Errors
+/// As for [`limited`].
+pub(super) fn charge(purpose: Purpose, bytes: u64) -> Outcome {
+    limited(Refusable::Everything, || Ok(account::grant(purpose, bytes))).map(drop)
+}
+
+/// Charges the open transaction's writes, and those of a command with these arguments.
+///
+/// # Errors
+/// As for [`limited`].
+pub(super) fn charge_writes(access: &mut Access<'_>, args: Args<'_>) -> Outcome {
+    let lengths = args.iter().map(|arg| arg.len()).inspect(|len| account::note_value(*len));
+    charge(Purpose::Writes, access.pending_memory(lengths.sum()))
+}
+
+/// The [meter](ferric_resp::Encoder::set_meter) of a reply that will exist `COPIES` times.
+pub(super) fn grant_reply<const COPIES: usize>(len: usize, value_len: usize) -> bool {
+    account::note_value(value_len);
+    account::grant(Purpose::Replies, (COPIES * len) as u64)
+}
+
+/// The meter of a script's result, which is then copied into the reply.
+pub(super) fn grant_result(len: usize, _value_len: usize) -> bool {
+    account::grant(Purpose::Copies, len as u64)
+}
+
+/// The meter of an interpreter.
+pub(super) fn grant_script(bytes: usize) -> bool {
+    account::grant(Purpose::Scripts, bytes as u64)
+}
