@@ -205,7 +205,8 @@ class Round:
         query = self.expression(2)
         is_hybrid = self.chance(0.1)
         if is_hybrid:
-            clause = self.pick([self.optional(), self.pick(["", "-", "@t:"]) + self.pick(STOP_WORDS)])
+            optional, operator = self.optional(), self.pick(["", "-", "@t:"])
+            clause = self.pick([optional, operator + self.pick(STOP_WORDS)])
             query = self.pick([clause, f"({query}) ({clause})"])
         if self.dialect > 1 and self.chance(0.7 if is_hybrid else 0.05):
             return f"({query})=>[KNN 5 @v {self.parameter(bytes(8))} AS distance]"
