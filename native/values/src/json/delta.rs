@@ -10,15 +10,13 @@
 //! | 2 splice | index, count, number of values, values | replaces these array elements |
 //! | 3 append | a string | appends to the string |
 
-use std::collections::VecDeque;
-use std::sync::Arc;
-
 use ferric_engine::Malformed;
 use smallvec::SmallVec;
 
 use super::image::{name_len, put, read, read_text};
 use super::undo::UndoLog;
-use super::{Json, MAX_DEPTH, Members, Weight, member_weight};
+use super::weight::own_bytes;
+use super::{Json, MAX_DEPTH, Weight};
 use crate::wire::{Reader, put_bytes, put_number};
 
 pub(super) const PUT: u8 = 0;
@@ -79,12 +77,41 @@ pub(super) fn at<'j>(root: &'j Json, location: &[Step<'_>]) -> Option<&'j Json> 
     })
 }
 
-/// Mutable access to the value at a location. Copies the shared nodes on the path.
-pub(super) fn at_mut<'j>(root: &'j mut Json, location: &[Step<'_>]) -> Option<&'j mut Json> {
-    location.iter().try_fold(root, |value, step| match (value, step) {
-        (Json::Object(members), Step::Name(name)) => Arc::make_mut(members).get_mut(name),
-        (Json::Array(elements), Step::Index(index)) => Arc::make_mut(elements).get_mut(*index),
-        _ => None,
+/// Calls `change` with the value at a location. Copies the shared nodes on the path, and weighs them.
+fn descend(
+    value: &mut Json,
+    weight: &mut Weight,
+    location: &[Step<'_>],
+    change: impl FnOnce(&mut Json, &mut Weight) -> Result<(), Malformed>,
+) -> Result<(), Malformed> {
+    let Some((step, rest)) = location.split_first() else { return change(value, weight) };
+    let old_bytes = own_bytes(value);
+    let inner = |child: &mut Json| descend(child, weight, rest, change);
+    let result = match (&mut *value, *step) {
+        (Json::Object(members), Step::Name(name)) => {
+            members.change(members.place(name).ok_or(Malformed)?, inner)
+        }
+        (Json::Array(elements), Step::Index(index)) if index < elements.len() => {
+            elements.change(index, inner)
+        }
+        _ => Err(Malformed),
+    };
+    weight.replace_heap(old_bytes, own_bytes(value));
+    result
+}
+
+/// Changes the value at a location in place. `change` weighs the children that it adds or removes.
+pub(super) fn change_at(
+    root: &mut Json,
+    weight: &mut Weight,
+    location: &[Step<'_>],
+    change: impl FnOnce(&mut Json, &mut Weight) -> Result<(), Malformed>,
+) -> Result<(), Malformed> {
+    descend(root, weight, location, |value, weight| {
+        weight.subtract_own(value);
+        let result = change(value, weight);
+        weight.add_own(value);
+        result
     })
 }
 
@@ -122,59 +149,21 @@ fn put_at(
     location: &[Step<'_>],
     reader: &mut Reader<'_>,
 ) -> Result<(), Malformed> {
-    let value = read(reader, MAX_DEPTH - location.len())?;
-    if let Some(old) = at_mut(root, location) {
-        weight.subtract(old.weight());
-        weight.add(value.weight());
-        *old = value;
-        return Ok(());
+    let mut value = read(reader, MAX_DEPTH - location.len())?;
+    weight.add(&mut value);
+    if at(root, location).is_some() {
+        return descend(root, weight, location, |old, weight| {
+            weight.subtract(&std::mem::replace(old, value));
+            Ok(())
+        });
     }
     let Some((Step::Name(name), parent)) = location.split_last() else { return Err(Malformed) };
-    let members = members_mut(root, parent)?;
-    weight.add(member_weight(name, &value));
-    change_members(members, weight, |members| members.insert(name, value));
-    Ok(())
-}
-
-pub(super) fn members_mut<'j>(
-    root: &'j mut Json,
-    place: &[Step<'_>],
-) -> Result<&'j mut Members, Malformed> {
-    match at_mut(root, place) {
-        Some(Json::Object(members)) => Ok(Arc::make_mut(members)),
-        _ => Err(Malformed),
-    }
-}
-
-/// Adds or removes a member, and accounts for the object's own overhead but not for the value.
-fn change_members<R>(
-    members: &mut Members,
-    weight: &mut Weight,
-    change: impl FnOnce(&mut Members) -> R,
-) -> R {
-    let taken = |members: &Members| Weight {
-        heap: members.heap_bytes(),
-        image: crate::wire::number_len(members.len() as u64),
-    };
-    weight.subtract(taken(members));
-    let result = change(members);
-    weight.add(taken(members));
-    result
-}
-
-/// Like `change_members`, for an array.
-fn change_elements(
-    elements: &mut VecDeque<Json>,
-    weight: &mut Weight,
-    change: impl FnOnce(&mut VecDeque<Json>, &mut Weight),
-) {
-    let taken = |elements: &VecDeque<Json>| Weight {
-        heap: elements.capacity() * size_of::<Json>(),
-        image: crate::wire::number_len(elements.len() as u64),
-    };
-    weight.subtract(taken(elements));
-    change(elements, weight);
-    weight.add(taken(elements));
+    change_at(root, weight, parent, |parent, weight| {
+        let Json::Object(members) = parent else { return Err(Malformed) };
+        weight.image += name_len(name);
+        members.rearrange(|table| _ = table.insert(name, value));
+        Ok(())
+    })
 }
 
 /// Removes a member or an element. Directly following removals of earlier elements in the same
@@ -186,24 +175,24 @@ fn remove_at(
     reader: &mut Reader<'_>,
 ) -> Result<(), Malformed> {
     let last = place.pop().ok_or(Malformed)?;
-    match (at_mut(root, &place), last) {
-        (Some(Json::Object(members)), Step::Name(name)) => {
-            let members = Arc::make_mut(members);
-            let removed = change_members(members, weight, |members| members.remove(name));
-            weight.subtract(member_weight(name, &removed.ok_or(Malformed)?));
-        }
-        (Some(Json::Array(elements)), Step::Index(index)) if index < elements.len() => {
-            let mut gone = vec![index];
-            while let Some(before) = removal_before(reader, &place, gone[gone.len() - 1]) {
-                gone.push(before);
+    change_at(root, weight, &place, |parent, weight| {
+        match (parent, last) {
+            (Json::Object(members), Step::Name(name)) => {
+                weight.subtract_member(members.entry(name).ok_or(Malformed)?);
+                members.rearrange(|table| _ = table.remove(name));
             }
-            change_elements(Arc::make_mut(elements), weight, |elements, weight| {
-                remove_elements(elements, &gone, |element| weight.subtract(element.weight()));
-            });
+            (Json::Array(elements), Step::Index(index)) if index < elements.len() => {
+                let mut gone = vec![index];
+                while let Some(before) = removal_before(reader, &place, gone[gone.len() - 1]) {
+                    gone.push(before);
+                }
+                gone.iter().for_each(|index| weight.subtract(&elements[*index]));
+                elements.remove(&gone);
+            }
+            _ => return Err(Malformed),
         }
-        _ => return Err(Malformed),
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 /// Consumes the next change if it removes an element before `index` from the array at `parent`.
@@ -225,25 +214,6 @@ pub(super) fn removal_before(
     Some(*before)
 }
 
-/// Removes the elements at the indexes in `gone`, which descend, and passes each to `show`.
-fn remove_elements(elements: &mut VecDeque<Json>, gone: &[usize], mut show: impl FnMut(&Json)) {
-    let len = elements.len();
-    let moved: usize = gone.iter().map(|&at| at.min(len - at)).fold(0, usize::saturating_add);
-    if moved <= len {
-        gone.iter().filter_map(|&at| elements.remove(at)).for_each(|element| show(&element));
-        return;
-    }
-    let (mut at, mut gone) = (0, gone.iter().rev().peekable());
-    elements.retain(|element| {
-        let goes = gone.next_if_eq(&&at).is_some();
-        if goes {
-            show(element);
-        }
-        at += 1;
-        !goes
-    });
-}
-
 fn splice_at(
     root: &mut Json,
     weight: &mut Weight,
@@ -253,21 +223,16 @@ fn splice_at(
     let (from, removed, added) = (reader.size()?, reader.size()?, reader.size()?);
     let depth = MAX_DEPTH.checked_sub(location.len() + 1).ok_or(Malformed)?;
     let values: Result<Vec<Json>, Malformed> = (0..added).map(|_| read(reader, depth)).collect();
-    let values = values?;
-    let Some(Json::Array(elements)) = at_mut(root, location) else { return Err(Malformed) };
-    let end = from.checked_add(removed).filter(|end| *end <= elements.len()).ok_or(Malformed)?;
-    change_elements(Arc::make_mut(elements), weight, |elements, weight| {
-        values.iter().for_each(|value| weight.add(value.weight()));
-        elements.drain(from..end).for_each(|old| weight.subtract(old.weight()));
-        if !values.is_empty() {
-            // Rotate the insertion point to the end, append the values there, and rotate back.
-            let behind = elements.len() - from;
-            elements.rotate_left(from);
-            elements.extend(values);
-            elements.rotate_left(behind);
-        }
-    });
-    Ok(())
+    let mut values = values?;
+    change_at(root, weight, location, |array, weight| {
+        let Json::Array(elements) = array else { return Err(Malformed) };
+        let end =
+            from.checked_add(removed).filter(|end| *end <= elements.len()).ok_or(Malformed)?;
+        values.iter_mut().for_each(|value| weight.add(value));
+        elements.range(from..end).for_each(|old| weight.subtract(old));
+        elements.splice(from..end, values);
+        Ok(())
+    })
 }
 
 fn append_at(
@@ -277,11 +242,11 @@ fn append_at(
     reader: &mut Reader<'_>,
 ) -> Result<(), Malformed> {
     let suffix = read_text(reader)?;
-    let Some(Json::String(text)) = at_mut(root, location) else { return Err(Malformed) };
-    weight.subtract(Weight { heap: text.heap_bytes(), image: name_len(text) });
-    text.push(suffix);
-    weight.add(Weight { heap: text.heap_bytes(), image: name_len(text) });
-    Ok(())
+    change_at(root, weight, location, |string, _| {
+        let Json::String(text) = string else { return Err(Malformed) };
+        text.push(suffix);
+        Ok(())
+    })
 }
 
 /// Changes to a document that are recorded but not yet applied.

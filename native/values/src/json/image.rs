@@ -10,11 +10,9 @@
 //! | 7 | a count, then that many values |
 //! | 8 | a count, then that many names (distinct strings), each with its value |
 
-use std::sync::Arc;
-
 use ferric_engine::{Image, Malformed};
 
-use super::{Json, Members};
+use super::{Json, MemberTable};
 use crate::wire::{Reader, bytes_len, number_len, put_bytes, put_double, put_number, put_signed};
 
 const NULL: u8 = 0;
@@ -135,20 +133,19 @@ fn read_array(reader: &mut Reader<'_>, depth: usize) -> Result<Json, Malformed> 
     for _ in 0..count {
         elements.push(read(reader, depth)?);
     }
-    elements.shrink_to_fit();
     Ok(Json::array(elements))
 }
 
 fn read_object(reader: &mut Reader<'_>, depth: usize) -> Result<Json, Malformed> {
     let count = reader.size()?;
-    let mut members = Members::with_capacity(count.min(MAX_RESERVED));
+    let mut members = MemberTable::with_capacity(count.min(MAX_RESERVED));
     for _ in 0..count {
         let name = read_text(reader)?;
         if members.insert(name, read(reader, depth)?).is_some() {
             return Err(Malformed);
         }
     }
-    Ok(Json::Object(Arc::new(members)))
+    Ok(Json::Object(members.into()))
 }
 
 /// An array or object of which some elements or members have been written.

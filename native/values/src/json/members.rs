@@ -1,55 +1,133 @@
-//! The members of a JSON object, in the order in which they were added.
+//! The members of a JSON object. Objects with the same names in the same order share those.
 
-use std::hash::{BuildHasher, RandomState};
-use std::sync::{Arc, LazyLock};
+use std::cell::RefCell;
+use std::sync::LazyLock;
 
-use hashbrown::HashTable;
+use triomphe::Arc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::Json;
+use super::node::{Node, allocated, shared_bytes};
+use super::table::SEED;
+use super::{Json, MemberTable, Text};
 
-/// Maximum number of members that are searched linearly. Larger objects get a hash index.
-const MAX_LINEAR_SEARCH: usize = 16;
+/// An object within both limits is a list of values, which is rebuilt when its names change.
+const MAX_NARROW_LEN: usize = 64;
+const MAX_NARROW_NAME_BYTES: usize = 2048;
+/// The lists of names that a thread remembers. Each takes less than 6 KiB.
+const RECENT_LAYOUTS: usize = 32;
 
-/// Random per process, so that an attacker cannot prepare colliding names.
-static SEED: LazyLock<u64> = LazyLock::new(|| RandomState::new().hash_one(0u8));
+static EMPTY: LazyLock<Members> = LazyLock::new(|| Members(Node::new(None, std::iter::empty())));
 
-fn hash(name: &str) -> u64 {
-    xxh3_64_with_seed(name.as_bytes(), *SEED)
+thread_local! {
+    /// Lets objects share their names already while a document is read.
+    static RECENT: RefCell<[Option<Arc<Layout>>; RECENT_LAYOUTS]> = RefCell::default();
 }
 
-/// Names and values. The last member moves into a removed member's position, as in RedisJSON.
-#[derive(Clone, Debug, Default)]
-pub struct Members {
-    entries: Vec<(Arc<str>, Json)>,
-    /// Indexes into `entries` by name hash; empty for a small object.
-    places: HashTable<usize>,
+/// Names and values, in the order of a [`MemberTable`]. An empty object has no layout.
+#[derive(Clone, Debug)]
+pub struct Members(Node<Option<Arc<Layout>>, Json>);
+
+#[derive(Clone, Debug)]
+pub(super) enum Layout {
+    /// The values are the node's items.
+    Narrow {
+        hash: u64,
+        names: Box<[Text]>,
+    },
+    Wide(Box<MemberTable>),
+}
+
+impl Layout {
+    fn narrow(table: &MemberTable) -> Arc<Layout> {
+        let names = || table.entries.iter().map(|(name, _)| name);
+        let hash = names().fold(*SEED, |seed, name| xxh3_64_with_seed(name.as_bytes(), seed));
+        RECENT.with_borrow_mut(|recent| match &mut recent[hash as usize % RECENT_LAYOUTS] {
+            Some(layout) if layout.names().iter().eq(names()) => layout.clone(),
+            slot => {
+                let layout = Layout::Narrow { hash, names: names().cloned().collect() };
+                slot.insert(Arc::new(layout)).clone()
+            }
+        })
+    }
+
+    /// Those that objects can share.
+    pub(super) fn names(&self) -> &[Text] {
+        if let Layout::Narrow { names, .. } = self { names } else { &[] }
+    }
+
+    /// The hash of [`Layout::names`].
+    pub(super) fn hash(&self) -> u64 {
+        if let Layout::Narrow { hash, .. } = self { *hash } else { 0 }
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        shared_bytes::<Layout>()
+            + match self {
+                Layout::Narrow { names, .. } => {
+                    allocated(size_of_val(&**names))
+                        + names.iter().map(Text::heap_bytes).sum::<usize>()
+                }
+                Layout::Wide(table) => allocated(size_of::<MemberTable>()) + table.heap_bytes(),
+            }
+    }
+}
+
+fn is_narrow(table: &MemberTable) -> bool {
+    table.len() <= MAX_NARROW_LEN
+        && table.iter().map(|(name, _)| name.len()).sum::<usize>() <= MAX_NARROW_NAME_BYTES
+}
+
+/// The table of a wide object, which is copied if it is shared.
+fn table_mut(layout: &mut Option<Arc<Layout>>) -> Option<&mut MemberTable> {
+    match Arc::make_mut(layout.as_mut().filter(|it| it.names().is_empty())?) {
+        Layout::Wide(table) => Some(table),
+        Layout::Narrow { .. } => None,
+    }
+}
+
+impl Default for Members {
+    fn default() -> Members {
+        EMPTY.clone()
+    }
+}
+
+impl From<MemberTable> for Members {
+    fn from(mut table: MemberTable) -> Members {
+        if table.is_empty() {
+            return Members::default();
+        }
+        if is_narrow(&table) {
+            let layout = Layout::narrow(&table);
+            return Members(Node::new(Some(layout), table.entries.into_iter().map(|it| it.1)));
+        }
+        table.entries.shrink_to_fit();
+        Members(Node::new(Some(Arc::new(Layout::Wide(Box::new(table)))), std::iter::empty()))
+    }
 }
 
 impl Members {
-    /// An empty object with capacity for `count` members.
-    pub fn with_capacity(count: usize) -> Members {
-        Members { entries: Vec::with_capacity(count), places: HashTable::new() }
-    }
-
     /// How many there are.
     pub fn len(&self) -> usize {
-        self.entries.len()
+        self.table().map_or(self.0.items().len(), MemberTable::len)
     }
 
     /// Whether there are none.
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.0.header().is_none()
     }
 
     /// All of them, in order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &Json)> {
-        self.entries.iter().map(|(name, value)| (&**name, value))
+        (0..self.len()).map(|place| self.at(place).expect("an index within the object"))
     }
 
     /// The member at an index.
+    #[inline]
     pub fn at(&self, place: usize) -> Option<(&str, &Json)> {
-        self.entries.get(place).map(|(name, value)| (&**name, value))
+        match self.0.header().as_deref()? {
+            Layout::Narrow { names, .. } => Some((names.get(place)?, self.0.items().get(place)?)),
+            Layout::Wide(table) => table.at(place),
+        }
     }
 
     /// A value by name.
@@ -62,81 +140,61 @@ impl Members {
         self.at(self.place(name)?)
     }
 
-    /// A value by name, to be changed.
-    pub fn get_mut(&mut self, name: &str) -> Option<&mut Json> {
-        let place = self.place(name)?;
-        self.entries.get_mut(place).map(|(_, value)| value)
-    }
-
-    /// Sets a member and returns its old value.
-    pub fn insert(&mut self, name: &str, value: Json) -> Option<Json> {
-        if let Some(old) = self.get_mut(name) {
-            return Some(std::mem::replace(old, value));
-        }
-        self.entries.push((Arc::from(name), value));
-        if self.entries.len() > MAX_LINEAR_SEARCH || !self.places.is_empty() {
-            self.index_new_members();
-        }
-        None
-    }
-
-    /// Removes a member; returns its value.
-    pub fn remove(&mut self, name: &str) -> Option<Json> {
-        let place = self.place(name)?;
-        if !self.places.is_empty() {
-            self.unindex_member(name, place);
-        }
-        Some(self.entries.swap_remove(place).1)
-    }
-
-    /// Memory of the member list and index, in bytes, excluding the names' and values' allocations.
-    pub fn heap_bytes(&self) -> usize {
-        self.entries.capacity() * size_of::<(Arc<str>, Json)>() + self.places.allocation_size()
-    }
-
-    /// Swaps the last member with the one at `place`. After a removed member is reinserted, this
-    /// restores the original order.
-    pub(super) fn swap_last(&mut self, place: usize) {
-        let Some(last) = self.entries.len().checked_sub(1).filter(|last| place < *last) else {
-            return;
-        };
-        // Go through an unused index, so that each lookup finds only its own entry.
-        let (of_place, of_last) = (hash(&self.entries[place].0), hash(&self.entries[last].0));
-        let moves =
-            [(of_place, place, last + 1), (of_last, last, place), (of_place, last + 1, last)];
-        for (hash, from, to) in moves {
-            if let Some(noted) = self.places.find_mut(hash, |&other| other == from) {
-                *noted = to;
-            }
-        }
-        self.entries.swap(place, last);
-    }
-
     pub(super) fn place(&self, name: &str) -> Option<usize> {
-        if self.places.is_empty() {
-            return self.entries.iter().position(|(other, _)| &**other == name);
-        }
-        self.places.find(hash(name), |&place| &*self.entries[place].0 == name).copied()
-    }
-
-    /// Adds the members that are missing from the hash index: all of them when the object first
-    /// exceeds `MAX_LINEAR_SEARCH`, afterwards only the new last one.
-    fn index_new_members(&mut self) {
-        let Members { entries, places } = self;
-        for place in places.len()..entries.len() {
-            places.insert_unique(hash(&entries[place].0), place, |&other| hash(&entries[other].0));
+        match self.0.header().as_deref()? {
+            Layout::Narrow { names, .. } => names.iter().position(|other| &**other == name),
+            Layout::Wide(table) => table.place(name),
         }
     }
 
-    /// Removes a member from the hash index, and points the last member's entry to its position.
-    fn unindex_member(&mut self, name: &str, place: usize) {
-        let last = self.entries.len() - 1;
-        let last_hash = hash(&self.entries[last].0);
-        if let Ok(gone) = self.places.find_entry(hash(name), |&other| other == place) {
-            gone.remove();
+    fn table(&self) -> Option<&MemberTable> {
+        if let Layout::Wide(table) = self.0.header().as_deref()? { Some(table) } else { None }
+    }
+
+    /// Its layout, if other objects can have the same.
+    pub(super) fn shared_layout(&self) -> Option<&Arc<Layout>> {
+        self.0.header().as_ref().filter(|layout| !layout.names().is_empty())
+    }
+
+    /// Replaces its layout by one with the same names.
+    pub(super) fn share(&mut self, layout: Arc<Layout>) {
+        self.0.change(|own, _| *own = Some(layout));
+    }
+
+    /// Its memory, without a shared layout and what the values point to.
+    pub(super) fn heap_bytes(&self) -> usize {
+        match self.0.header().as_deref() {
+            None => 0,
+            Some(Layout::Narrow { .. }) => self.0.heap_bytes(),
+            Some(wide) => self.0.heap_bytes() + wide.heap_bytes(),
         }
-        if let Some(moved) = self.places.find_mut(last_hash, |&other| other == last) {
-            *moved = place;
+    }
+
+    /// Changes the value at an index, which must exist.
+    pub(super) fn change<R>(&mut self, place: usize, change: impl FnOnce(&mut Json) -> R) -> R {
+        self.0.change(|layout, values| match table_mut(layout) {
+            Some(table) => change(&mut table.entries[place].1),
+            None => change(&mut values[place]),
+        })
+    }
+
+    /// Adds, removes or moves one member.
+    pub(super) fn rearrange(&mut self, change: impl FnOnce(&mut MemberTable)) {
+        if self.table().is_none() {
+            let mut table = MemberTable::with_capacity(self.len() + 1);
+            self.iter().for_each(|(name, value)| _ = table.insert(name, value.clone()));
+            change(&mut table);
+            *self = table.into();
+            return;
+        }
+        let narrowed = self.0.change(|layout, _| {
+            let table = table_mut(layout)?;
+            table.fit();
+            change(table);
+            is_narrow(table).then(|| std::mem::take(table))
+        });
+        if let Some(table) = narrowed {
+            *self = table.into();
         }
     }
 }
@@ -145,46 +203,5 @@ impl Members {
 impl PartialEq for Members {
     fn eq(&self, other: &Members) -> bool {
         self.len() == other.len() && self.iter().all(|(name, value)| other.get(name) == Some(value))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use proptest::prelude::*;
-
-    proptest! {
-        #[test]
-        fn behave_like_a_list_of_pairs(
-            steps in proptest::collection::vec((0u8..60, any::<bool>(), any::<i64>()), 0..300),
-        ) {
-            let (mut members, mut model) = (Members::default(), Vec::<(String, Json)>::new());
-            for (name, add, number) in steps {
-                let name = name.to_string();
-                let place = model.iter().position(|(other, _)| *other == name);
-                let expected = match (place, add) {
-                    (Some(place), true) => {
-                        Some(std::mem::replace(&mut model[place].1, Json::Integer(number)))
-                    }
-                    (Some(place), false) => Some(model.swap_remove(place).1),
-                    (None, true) => {
-                        model.push((name.clone(), Json::Integer(number)));
-                        None
-                    }
-                    (None, false) => None,
-                };
-                let found = if add {
-                    members.insert(&name, Json::Integer(number))
-                } else {
-                    members.remove(&name)
-                };
-                prop_assert!(found == expected);
-                prop_assert_eq!(members.get(&name).is_some(), add);
-            }
-            prop_assert_eq!(members.len(), model.len());
-            let same = |((a, b), (c, d)): ((&str, &Json), &(String, Json))| a == c && b == d;
-            prop_assert!(members.iter().zip(&model).all(same));
-            prop_assert!(model.iter().all(|(name, value)| members.get(name) == Some(value)));
-        }
     }
 }

@@ -3,34 +3,40 @@
 //! A document is a tree of copy-on-write arrays and objects, so a snapshot costs one reference.
 //! Members keep their order, integers that fit in 64 bits stay integers, and strings are UTF-8 (RFC
 //! 8259). Nesting is limited to [`MAX_DEPTH`], which bounds every recursion in this module.
+//!
+//! A value takes 16 bytes, which hold a number or a short string. A small array or object is one
+//! allocation, and a document has each distinct list of names once.
 
 mod delta;
+mod elements;
 mod image;
 mod members;
+mod node;
 pub mod path;
 mod string;
+mod table;
 #[cfg(test)]
 mod tests;
 pub mod text;
 mod undo;
-
-use std::collections::VecDeque;
-use std::sync::Arc;
+mod weight;
 
 use ferric_engine::{Image, Malformed, Object};
 
 use super::wire::Reader;
 use super::{Collection, Kind};
 pub use delta::{Draft, Location, Step};
+pub use elements::Elements;
 pub use members::Members;
 pub use string::Text;
+pub use table::MemberTable;
+use weight::Weight;
 
 /// Maximum nesting of arrays and objects, the outermost being 1. RedisJSON's limit of 128 levels
 /// counts the innermost values as a level.
 pub const MAX_DEPTH: usize = 127;
 
-/// Size in bytes of the two reference counts of an `Arc`.
-const REFCOUNT_BYTES: usize = 2 * size_of::<usize>();
+const _: () = assert!(size_of::<Json>() == 16);
 
 /// A JSON value.
 #[derive(Clone, Debug, PartialEq)]
@@ -47,37 +53,16 @@ pub enum Json {
     Double(f64),
     /// Text.
     String(Text),
-    /// Values in order. A deque, because documents serve as queues and change at both ends.
-    Array(Arc<VecDeque<Json>>),
+    /// Values in order.
+    Array(Elements),
     /// Values by name.
-    Object(Arc<Members>),
-}
-
-/// The size of a value, in bytes.
-#[derive(Clone, Copy, Default)]
-struct Weight {
-    /// Heap memory, excluding the value itself.
-    heap: usize,
-    /// Length of the image.
-    image: usize,
-}
-
-impl Weight {
-    fn add(&mut self, other: Weight) {
-        self.heap = self.heap.saturating_add(other.heap);
-        self.image = self.image.saturating_add(other.image);
-    }
-
-    fn subtract(&mut self, other: Weight) {
-        self.heap = self.heap.saturating_sub(other.heap);
-        self.image = self.image.saturating_sub(other.image);
-    }
+    Object(Members),
 }
 
 impl Json {
     /// An array.
     pub fn array(elements: Vec<Json>) -> Json {
-        Json::Array(Arc::new(elements.into()))
+        Json::Array(elements.into())
     }
 
     /// The nearest double, if it is a number.
@@ -129,32 +114,10 @@ impl Json {
 
     /// Memory that it takes, in bytes.
     pub fn heap_bytes(&self) -> usize {
-        size_of::<Json>() + self.weight().heap
+        let mut weight = Weight::default();
+        weight.measure(self);
+        size_of::<Json>() + weight.heap_bytes()
     }
-
-    fn weight(&self) -> Weight {
-        let mut weight = Weight { heap: 0, image: image::head_len(self) };
-        match self {
-            Json::String(text) => weight.heap = REFCOUNT_BYTES + text.heap_bytes(),
-            Json::Array(elements) => {
-                weight.heap = REFCOUNT_BYTES + size_of::<VecDeque<Json>>();
-                weight.heap += elements.capacity() * size_of::<Json>();
-                elements.iter().for_each(|element| weight.add(element.weight()));
-            }
-            Json::Object(members) => {
-                weight.heap = REFCOUNT_BYTES + size_of::<Members>() + members.heap_bytes();
-                members.iter().for_each(|(name, value)| weight.add(member_weight(name, value)));
-            }
-            _ => (),
-        }
-        weight
-    }
-}
-
-fn member_weight(name: &str, value: &Json) -> Weight {
-    let mut weight = value.weight();
-    weight.add(Weight { heap: REFCOUNT_BYTES + name.len(), image: image::name_len(name) });
-    weight
 }
 
 /// A document: a value and its size.
@@ -167,8 +130,10 @@ pub struct Document {
 
 impl Document {
     /// A document with this value.
-    pub fn new(root: Json) -> Document {
-        Document { weight: root.weight(), root, undo_log: None }
+    pub fn new(mut root: Json) -> Document {
+        let mut weight = Weight::default();
+        weight.add(&mut root);
+        Document { root, weight, undo_log: None }
     }
 }
 
@@ -178,7 +143,7 @@ impl Object for Document {
     }
 
     fn heap_bytes(&self) -> usize {
-        self.weight.heap
+        self.weight.heap_bytes()
     }
 
     fn image_len(&self) -> usize {
@@ -190,7 +155,11 @@ impl Object for Document {
     }
 
     fn snapshot(&self) -> Option<Box<dyn Object>> {
-        Some(Box::new(Document { root: self.root.clone(), weight: self.weight, undo_log: None }))
+        Some(Box::new(Document {
+            root: self.root.clone(),
+            weight: self.weight.clone(),
+            undo_log: None,
+        }))
     }
 
     fn begin_tentative(&mut self) -> bool {

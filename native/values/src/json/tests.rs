@@ -39,11 +39,11 @@ fn any_json() -> impl Strategy<Value = Json> {
         prop_oneof![
             proptest::collection::vec(inner.clone(), 0..8).prop_map(Json::array),
             proptest::collection::vec(("[a-e]{0,2}", inner), 0..24).prop_map(|pairs| {
-                let mut members = Members::default();
+                let mut members = MemberTable::default();
                 for (name, value) in pairs {
                     members.insert(&name, value);
                 }
-                Json::Object(Arc::new(members))
+                Json::Object(members.into())
             }),
         ]
     })
@@ -115,8 +115,9 @@ proptest! {
         }
         replayed.apply(&log.concat()).expect("deltas");
         prop_assert_eq!(image(&replayed.root), image(&object.root));
-        let measured = object.root.weight().heap;
-        prop_assert!(object.heap_bytes() <= measured * 3 + 4096 && object.heap_bytes() * 3 + 4096 >= measured);
+        // Only the table of layouts may have kept a larger capacity.
+        let measured = object.root.heap_bytes() - size_of::<Json>();
+        prop_assert!((measured..=measured * 5 / 4 + 256).contains(&object.heap_bytes()));
     }
 
     #[test]
@@ -125,10 +126,10 @@ proptest! {
         steps in proptest::collection::vec((any::<usize>(), 0u8..5, any_json()), 1..12),
     ) {
         // Enough members to be found by their hashes.
-        let mut members = Members::default();
-        (0..20).for_each(|n| drop(members.insert(&n.to_string(), Json::Integer(n))));
+        let mut members = MemberTable::default();
+        (0..64).for_each(|n| drop(members.insert(&n.to_string(), Json::Integer(n))));
         members.insert("value", value.clone());
-        let root = Json::array(vec![Json::Object(Arc::new(members)), value]);
+        let root = Json::array(vec![Json::Object(members.into()), value]);
         let mut object = Document::new(root.clone());
         prop_assert!(object.begin_tentative());
         for (at, what, value) in steps {
@@ -255,4 +256,120 @@ fn long_texts_are_cut() {
     let printed = Printer::new(&mut out, text::Format::default(), 100).value(&value);
     assert_eq!(printed, Err(TooLong));
     assert!(out.len() < 200);
+}
+
+fn list(count: usize, item: impl Fn(usize) -> String) -> String {
+    (0..count).map(item).collect::<Vec<_>>().join(",")
+}
+
+/// Checks its size against its text, and against what the allocator gets back for it.
+fn assert_compact(make: impl FnOnce() -> Document + Send) {
+    // The names that a thread remembers are freed with it.
+    let document = std::thread::scope(|scope| scope.spawn(make).join()).expect("no panic");
+    let text = text(&document.root);
+    let reported = document.heap_bytes();
+    println!("{:.2} times {text:.60}", reported as f64 / text.len() as f64);
+    assert!(reported <= 4 * text.len(), "{reported} bytes for {}", text.len());
+    let freed = allocation_counter::measure(|| drop(document));
+    let with_overhead = |bytes: i64| -(freed.bytes_current + bytes * freed.count_current) as usize;
+    assert!((with_overhead(8)..=with_overhead(24)).contains(&reported), "{reported}: {freed:?}");
+}
+
+#[test]
+fn documents_take_at_most_four_times_their_text_and_report_it() {
+    let items: [fn(usize) -> String; 9] = [
+        |n| {
+            format!(
+                r#"{{"id":{n},"name":"{n:016x}","qty":3,"price":{n}.25,"tags":["a","b"],"ok":true}}"#
+            )
+        },
+        |n| format!(r#"{{"id":{n},"name":"user{n}"}}"#),
+        |n| format!(r#"{{"kind{}":"click","user":{{"name":"user{n}","roles":[]}}}}"#, n % 50),
+        |_| format!("{{{}}}", list(40, |n| format!(r#""a_long_field_name_{n}":1"#))),
+        |n| format!("[13.{n:06}1,52.{n:06}1]"),
+        |n| format!(r#""word{n}""#),
+        |n| format!("0.{n:04}1"),
+        |n| (n % 10).to_string(),
+        |n| (n * 997).to_string(),
+    ];
+    for item in items {
+        let bytes = image(&json(&format!("[{}]", list(1100, item))));
+        assert_compact(|| Document::decode(&bytes).expect("an image"));
+        assert_compact(|| {
+            let mut document = Document::new(json("[]"));
+            let mut draft = Draft::new();
+            (0..2200).for_each(|n| draft.splice(&[], n, 0, &[json(&item(n))]));
+            draft.splice(&[], 0, 1100, &[]);
+            document.apply(&draft.into_delta()).expect("a delta");
+            document
+        });
+    }
+    assert_compact(|| {
+        let mut document = Document::new(json("{}"));
+        let mut draft = Draft::new();
+        (0..4000).for_each(|n| draft.put(&[Step::Name(&format!("user:{n}"))], &Json::Integer(n)));
+        (0..3000).for_each(|n| draft.remove(&[Step::Name(&format!("user:{n}"))]));
+        document.apply(&draft.into_delta()).expect("a delta");
+        document
+    });
+}
+
+#[test]
+fn changes_of_long_arrays_and_wide_objects_do_not_copy_them() {
+    let allocated = |count: usize| {
+        let mut document = Document::new(json("[[],[],{}]"));
+        let mut draft = Draft::new();
+        for n in 0..count {
+            draft.splice(&[Step::Index(0)], 0, 0, &[Json::Null, Json::Null]);
+            draft.remove(&[Step::Index(0), Step::Index(n)]);
+            draft.splice(&[Step::Index(1)], n, 0, &[Json::Integer(1)]);
+            draft.put(&[Step::Index(1), Step::Index(0)], &Json::Integer(2));
+            draft.put(&[Step::Index(2), Step::Name(&n.to_string())], &Json::Null);
+        }
+        let delta = draft.into_delta();
+        allocation_counter::measure(|| document.apply(&delta).expect("a delta")).bytes_total
+    };
+    assert!(allocated(10_000) < 12 * allocated(1000));
+}
+
+#[test]
+fn strings_grow_and_shrink_through_every_form() {
+    let mut text = Text::from("");
+    for count in 1..400 {
+        text.push("é");
+        assert_eq!(*text, "é".repeat(count));
+    }
+    for count in (0..400).rev() {
+        text.truncate(2 * count);
+        assert_eq!(*text, "é".repeat(count));
+    }
+    assert_eq!(text.heap_bytes(), 0);
+}
+
+proptest! {
+    #[test]
+    fn elements_behave_like_a_list_in_every_form(
+        steps in proptest::collection::vec((0u8..3, any::<usize>(), 0usize..30, -1100i64..1100), 1..40),
+    ) {
+        let mut model = Vec::new();
+        let mut elements = Elements::from(Vec::new());
+        for (what, at, count, number) in steps {
+            let before = (elements.clone(), model.clone());
+            let at = at % (model.len() + 1);
+            if what == 0 || at == model.len() {
+                let values: Vec<_> = (number..).take(count).map(Json::Integer).collect();
+                let range = at..model.len().min(at + 2);
+                model.splice(range.clone(), values.clone());
+                elements.splice(range, values);
+            } else if what == 1 {
+                let gone: Vec<_> = (0..=at).rev().step_by(1 + count % 2).collect();
+                gone.iter().for_each(|at| _ = model.remove(*at));
+                elements.remove(&gone);
+            } else {
+                model[at] = Json::Integer(number);
+                elements.change(at, |element| *element = Json::Integer(number));
+            }
+            prop_assert!(elements.iter().eq(&model) && before.0.iter().eq(&before.1));
+        }
+    }
 }

@@ -1,11 +1,10 @@
 //! JSON text (RFC 8259): parsed by serde_json, printed as RedisJSON prints it.
 
 use std::fmt;
-use std::sync::Arc;
 
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
-use super::{Json, Members};
+use super::{Json, MemberTable};
 
 /// Parses JSON text.
 ///
@@ -61,17 +60,16 @@ impl<'de> Visitor<'de> for Builder {
         while let Some(element) = source.next_element()? {
             elements.push(element);
         }
-        elements.shrink_to_fit();
         Ok(Json::array(elements))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut source: A) -> Result<Json, A::Error> {
-        let mut members = Members::default();
+        let mut members = MemberTable::default();
         // The last of several members with the same name wins.
         while let Some((name, value)) = source.next_entry::<std::borrow::Cow<'_, str>, Json>()? {
             members.insert(&name, value);
         }
-        Ok(Json::Object(Arc::new(members)))
+        Ok(Json::Object(members.into()))
     }
 }
 

@@ -4,10 +4,10 @@
 use ferric_engine::Malformed;
 
 use super::delta::{
-    APPEND, Location, PUT, REMOVE, SPLICE, Step, at, at_mut, members_mut, put_location,
-    read_location, removal_before, replay,
+    APPEND, Location, PUT, REMOVE, SPLICE, Step, at, change_at, put_location, read_location,
+    removal_before, replay,
 };
-use super::image::{name_len, put};
+use super::image::put;
 use super::{Json, Weight};
 use crate::wire::{Reader, put_number};
 
@@ -123,16 +123,19 @@ impl UndoLog {
                 Undo::Apply(delta) => replay(root, weight, delta, None)?,
                 Undo::Reorder(location, place) => {
                     let location = read_location(&mut Reader::new(location))?;
-                    members_mut(root, &location)?.swap_last(*place);
+                    change_at(root, weight, &location, |object, _| {
+                        let Json::Object(members) = object else { return Err(Malformed) };
+                        members.rearrange(|table| table.swap_last(*place));
+                        Ok(())
+                    })?;
                 }
                 Undo::Truncate(location, len) => {
                     let location = read_location(&mut Reader::new(location))?;
-                    let Some(Json::String(text)) = at_mut(root, &location) else {
-                        return Err(Malformed);
-                    };
-                    weight.subtract(Weight { heap: text.heap_bytes(), image: name_len(text) });
-                    text.truncate(*len);
-                    weight.add(Weight { heap: text.heap_bytes(), image: name_len(text) });
+                    change_at(root, weight, &location, |string, _| {
+                        let Json::String(text) = string else { return Err(Malformed) };
+                        text.truncate(*len);
+                        Ok(())
+                    })?;
                 }
             }
         }

@@ -1,7 +1,5 @@
 //! JSON.DEL (JSON.FORGET) and JSON.CLEAR.
 
-use std::sync::Arc;
-
 use ferric_values::ValueChange;
 use ferric_values::json::{Document, Json, Location};
 
@@ -109,7 +107,7 @@ pub(super) fn clear(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 fn cleared(value: &Json) -> Option<Json> {
     match value {
         Json::Array(elements) if !elements.is_empty() => Some(Json::array(Vec::new())),
-        Json::Object(members) if !members.is_empty() => Some(Json::Object(Arc::default())),
+        Json::Object(members) if !members.is_empty() => Some(Json::Object(Default::default())),
         Json::Integer(0) => None,
         Json::Double(number) if *number == 0.0 => None,
         Json::Integer(_) | Json::Unsigned(_) | Json::Double(_) => Some(Json::Integer(0)),

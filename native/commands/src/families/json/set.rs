@@ -1,12 +1,11 @@
 //! JSON.SET, JSON.MSET and JSON.MERGE.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use ferric_engine::{Key, Locked, Meta};
 use ferric_values::ValueChange;
 use ferric_values::json::path::Budget;
-use ferric_values::json::{Document, Draft, Json, MAX_DEPTH, Members, Step};
+use ferric_values::json::{Document, Draft, Json, MAX_DEPTH, MemberTable, Step};
 use ferric_values::pattern::is_option;
 
 use super::edit::{PathMatch, each, edit};
@@ -346,9 +345,9 @@ fn merge_into(draft: &mut Draft, place: &PathMatch<'_>, patch: &Json) {
 /// The result of applying a patch to a missing value: null members of its objects are dropped.
 fn without_nulls(patch: &Json) -> Json {
     let Json::Object(members) = patch else { return patch.clone() };
-    let mut kept = Members::default();
+    let mut kept = MemberTable::default();
     for (name, value) in members.iter().filter(|(_, value)| !matches!(value, Json::Null)) {
         kept.insert(name, without_nulls(value));
     }
-    Json::Object(Arc::new(kept))
+    Json::Object(kept.into())
 }

@@ -314,7 +314,7 @@ fn objects_and_types() {
         ("JSON.RESP none", "$-1"),
         ("JSON.DEBUG MEMORY none", ":0"),
         ("JSON.DEBUG MEMORY none $", "*0"),
-        ("JSON.DEBUG MEMORY t $[1]", "*1 :24"),
+        ("JSON.DEBUG MEMORY t $[1]", "*1 :16"),
         ("JSON.DEBUG MEMORY t none", "-ERR Path 'none' does not exist"),
         ("JSON.DEBUG none", "-ERR unknown subcommand 'none'. Try JSON.DEBUG HELP."),
     ]);

@@ -1,10 +1,8 @@
 //! JSON documents, in the four forms that RedisJSON has had.
 
-use std::sync::Arc;
-
 use ferric_rdb::Error;
 use ferric_rdb::module::Data;
-use ferric_values::json::{Document, Json, MAX_DEPTH, Members, text};
+use ferric_values::json::{Document, Json, MAX_DEPTH, MemberTable, text};
 use minicbor::Decoder;
 use minicbor::data::Type;
 
@@ -70,7 +68,7 @@ fn node(data: &mut Data<'_>, depth: usize) -> Result<Json, Error> {
         }
         OBJECT => {
             let depth = depth.checked_sub(1).ok_or(MALFORMED)?;
-            let mut members = Members::default();
+            let mut members = MemberTable::default();
             for _ in 0..data.unsigned()? {
                 if data.unsigned()? != MEMBER {
                     return Err(MALFORMED);
@@ -78,7 +76,7 @@ fn node(data: &mut Data<'_>, depth: usize) -> Result<Json, Error> {
                 let name = utf8(data.string()?)?;
                 members.insert(&name, node(data, depth)?);
             }
-            Json::Object(Arc::new(members))
+            Json::Object(members.into())
         }
         _ => return Err(MALFORMED),
     })
@@ -114,12 +112,12 @@ fn of_cbor(input: &mut Decoder<'_>, depth: usize) -> Result<Json, Error> {
         Type::Map | Type::MapIndef => {
             let depth = depth.checked_sub(1).ok_or(MALFORMED)?;
             let mut left = input.map().map_err(malformed)?;
-            let mut members = Members::default();
+            let mut members = MemberTable::default();
             while has_next(input, &mut left)? {
                 let name = cbor_text(input)?;
                 members.insert(&name, of_cbor(input, depth)?);
             }
-            Json::Object(Arc::new(members))
+            Json::Object(members.into())
         }
         Type::Tag => {
             depth.checked_sub(1).ok_or(MALFORMED)?;
