@@ -191,13 +191,13 @@ impl Engine {
     }
 
     /// Stops taking writes, makes everything durable, takes a checkpoint if there is anything new,
-    /// stops the threads and releases the directory. Closing again does nothing. Roots that would
-    /// be slow to load get new bases first.
+    /// stops the threads and releases the directory. Closing again does nothing. Values that would
+    /// be slow to load get pages or new bases first.
     ///
     /// # Errors
     /// The log had failed, or fails now.
     pub fn close(&self) -> Result<(), CloseError> {
-        pages::shorten_chains(&self.core);
+        pages::prepare_next_start(&self.core);
         self.stop();
         self.core.expiry.observer().closing();
         self.history.wait_for_writer();

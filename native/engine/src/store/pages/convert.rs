@@ -5,16 +5,13 @@
 //! record then replaces the value with the draft's root, so a crash or a follower sees either form
 //! whole.
 //!
-//! An *early* conversion is for a value that fits in memory. It never makes writers wait, and is
-//! given up instead.
+//! An *early* conversion is for a value that fits in memory. Each of its steps lets writers add a
+//! little to the journal. So they never wait for all of it, and it ends before the value has grown
+//! by much, however fast that is being loaded.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
 
-use ferric_runtime::time;
-
-use super::policy::CALM_BYTES_PER_SECOND;
 use super::worker::{MAX_ATTEMPTS, retrying};
 use super::{Draft, Due};
 use crate::format::error::WriteError;
@@ -23,8 +20,9 @@ use crate::keyspace::paged::Conversion;
 use crate::store::access::{Keep, Key, Locked};
 use crate::store::core::Core;
 
-/// Bytes that one step copies or applies.
+/// Bytes that one step copies, and that it applies. Applying reads a page for each change.
 const STEP_BYTES: usize = 256 << 10;
+const CATCH_UP_BYTES: usize = 32 << 10;
 /// A shorter journal is applied with the key reserved.
 const FINAL_BYTES: usize = 16 << 10;
 /// The journal may take this part of the budget or of the value, whichever is more.
@@ -33,8 +31,10 @@ const VALUE_PER_JOURNAL: u64 = 8;
 /// A value takes at most about this many times its image in pages: a sorted set has two orders.
 const MAX_EXPANSION: u64 = 3;
 
-/// An early conversion tolerates a burst of this many seconds' calm changes.
-const BURST_SECONDS: f64 = 8.0;
+/// An early conversion lets writers record a byte for this many that it has copied, and for this
+/// many of the journal that it has applied.
+const COPIED_PER_RECORDED: usize = 16;
+const APPLIED_PER_RECORDED: usize = 3;
 
 /// Why a value is converted.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -55,7 +55,6 @@ pub(super) struct Converter<'e> {
     /// Deltas from the journal, and how many of their bytes have been applied.
     deltas: (Vec<u8>, usize),
     reason: Reason,
-    began: Instant,
 }
 
 impl<'e> Converter<'e> {
@@ -88,7 +87,7 @@ impl<'e> Converter<'e> {
             }
             let of_budget = core.residency.memory().max() / BUDGET_PER_JOURNAL;
             let max_bytes = of_budget.min(1 << 30).max(bytes / VALUE_PER_JOURNAL) as usize;
-            let max_bytes = if reason == Reason::Early { usize::MAX } else { max_bytes };
+            let max_bytes = if reason == Reason::Early { STEP_BYTES } else { max_bytes };
             let journal = Arc::new(Journal::new(max_bytes));
             chain.set_journal(&journal);
             Ok(Some((chain.meta, snapshot, (bytes, chain.heap() as u64), journal)))
@@ -104,17 +103,16 @@ impl<'e> Converter<'e> {
         if reason == Reason::Memory {
             core.collections.pages().converting_bytes.store(heap_bytes, Ordering::Relaxed);
         }
-        let (value, deltas, began) = (value.clone(), Default::default(), time::now());
-        Ok(Some(Converter { core, value, conversion, draft, journal, deltas, reason, began }))
+        let value = value.clone();
+        let deltas = Default::default();
+        Ok(Some(Converter { core, value, conversion, draft, journal, deltas, reason }))
     }
 
-    /// Whether it is an early conversion that should be given up: the value changes too fast, or
-    /// the thread or the disk's space is needed for more urgent work.
+    /// Whether it is an early conversion that should be given up: the thread or the disk's space is
+    /// needed for more urgent work.
     pub(super) fn must_give_way(&self) -> bool {
-        let seconds = time::since(self.began).as_secs_f64() + BURST_SECONDS;
         self.reason == Reason::Early
-            && (self.journal.recorded() as f64 > seconds * CALM_BYTES_PER_SECOND
-                || !self.core.collections.pages().conversions.is_empty()
+            && (!self.core.collections.pages().conversions.is_empty()
                 || self.core.log.admission.is_tight())
     }
 
@@ -129,6 +127,7 @@ impl<'e> Converter<'e> {
         }
         if let Some(delta) = self.conversion.copy(STEP_BYTES) {
             self.draft.apply(&delta)?;
+            self.admit_writes(delta.len() / COPIED_PER_RECORDED);
             return Ok(true);
         }
         if self.deltas.1 == self.deltas.0.len() {
@@ -137,7 +136,17 @@ impl<'e> Converter<'e> {
                 return self.finish().map(|()| false);
             }
         }
-        self.catch_up(STEP_BYTES).map(|()| true)
+        let applied = self.deltas.1;
+        self.catch_up(CATCH_UP_BYTES)?;
+        self.admit_writes((self.deltas.1 - applied) / APPLIED_PER_RECORDED);
+        Ok(true)
+    }
+
+    /// Other conversions are short of memory, so their journals have a fixed limit.
+    fn admit_writes(&self, bytes: usize) {
+        if self.reason == Reason::Early {
+            self.journal.allow(bytes);
+        }
     }
 
     /// Applies about `bytes` of the deltas that were taken from the journal.

@@ -13,6 +13,7 @@
 //! unknown, as after opening the store, nothing is evicted before the collector has examined every
 //! root.
 
+mod closing;
 mod collect;
 mod convert;
 mod draft;
@@ -32,6 +33,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use ferric_runtime::random::HashSet;
 use ferric_runtime::sync::{Condvar, Mutex};
 
+pub(crate) use closing::prepare_next_start;
 pub use draft::Draft;
 pub(crate) use invariants::PageChecks;
 pub(crate) use policy::Urgency;
@@ -40,7 +42,7 @@ use queue::Queue;
 pub(crate) use reader::LoadedPage;
 pub use reader::PageReader;
 pub(crate) use registry::Registry;
-pub(crate) use tidy::{help_write_back, shorten_chains};
+pub(crate) use tidy::help_write_back;
 pub(crate) use worker::Worker;
 
 use crate::format::meta::Meta;
@@ -103,9 +105,14 @@ pub(crate) struct Pages {
     pub entered: AtomicU64,
     /// Pages that were written since the store was opened.
     pub written: AtomicU64,
+    /// Whether the thread for conversions has started. A read-only store has none.
+    has_converter: AtomicBool,
+    /// The store is about to close, so whole copies are of no use.
+    is_closing: AtomicBool,
     sleep: Mutex<()>,
     wake: Condvar,
     conversion_wanted: Condvar,
+    conversion_ended: Condvar,
 }
 
 impl Pages {

@@ -39,10 +39,6 @@ const OVERDUE_SLACK: usize = 1 << 20;
 const BUSY_STALE_PART: u64 = 4;
 const IDLE_STALE_PART: u64 = 16;
 
-/// A value is converted early only while it gets at most this many bytes of deltas per second, or
-/// about 10,000 small changes. Pages would slow down one that changes faster.
-pub(super) const CALM_BYTES_PER_SECOND: f64 = (256 << 10) as f64;
-
 /// How urgently the changes in a root should be written back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Urgency {
@@ -156,6 +152,12 @@ impl Core {
     /// Whether a value that fits in memory should get pages for the sake of the next start.
     pub(super) fn is_early_conversion_due(&self, chain: &Chain) -> bool {
         self.can_convert(chain) && self.is_slow_to_decode(chain) && !self.log.admission.is_tight()
+    }
+
+    /// Whether a value would be slow to load now, and is getting pages or due to get them.
+    pub(super) fn awaits_early_conversion(&self, chain: &Chain) -> bool {
+        let is_converting = chain.journal().is_some() && !self.is_root(chain.meta);
+        is_converting && self.is_slow_to_decode(chain) || self.is_early_conversion_due(chain)
     }
 
     fn is_slow_to_decode(&self, chain: &Chain) -> bool {

@@ -2,21 +2,15 @@
 //! that are not being changed, such as values that fitted while there was more memory. Roots
 //! that are no longer being changed get a new base, and pages with stale elements are rewritten.
 
-use std::cmp::Reverse;
-use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
-use ferric_runtime::channel::recv_timeout;
-use ferric_runtime::random::HashMap;
 use ferric_runtime::time;
 
 use super::convert::Reason;
-use super::policy::CALM_BYTES_PER_SECOND;
 use super::worker::{MAX_ATTEMPTS, Retry, limit_undurable, retrying, with_retries};
 use super::{Due, Urgency, whole_copy};
-use crate::format::address::ChainLocation;
 use crate::format::error::WriteError;
-use crate::keyspace::chains::{Chain, ColdValue};
+use crate::keyspace::chains::Chain;
 use crate::log::Tier;
 use crate::store::access::{Access, Key, Locked};
 use crate::store::core::Core;
@@ -30,19 +24,12 @@ const MAX_WRITE_TIME: Duration = Duration::from_millis(200);
 const STEP_BYTES: usize = 256 << 10;
 /// A value counts as idle once it has not changed for between one and two times this long.
 const IDLE_TIME: Duration = Duration::from_secs(3);
-/// A value's rate of change is measured over at least this time.
-const RATE_INTERVAL: Duration = Duration::from_millis(300);
-/// Time limit for new bases while the store closes.
-const CLOSE_REWRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The work that a value needs.
 enum Work {
     Convert,
-    /// If the value is calm. It has had this many bytes of deltas since its base.
-    ConvertEarly {
-        delta_bytes: u64,
-    },
-    AddWholeCopy,
+    /// An early conversion, or a whole copy.
+    Prepare,
     RemoveWholeCopy,
     WritePages {
         is_idle: bool,
@@ -62,16 +49,6 @@ pub(super) struct Cursor {
     sample: Option<(u64, Instant)>,
     /// The idle value on which the last round stopped. Its new pages make it look changed.
     interrupted: Option<Due>,
-    /// The values that wait for an early conversion, as this pass and the previous one saw them.
-    rates: HashMap<Due, RateSample>,
-    earlier_rates: HashMap<Due, RateSample>,
-}
-
-/// A value's bytes of deltas since its base, and when it had them.
-#[derive(Clone, Copy)]
-struct RateSample {
-    delta_bytes: u64,
-    at: Instant,
 }
 
 impl Cursor {
@@ -124,12 +101,7 @@ impl Cursor {
             for (work, value) in due {
                 match work {
                     Work::Convert => convert(value, Reason::Memory),
-                    Work::ConvertEarly { delta_bytes } => {
-                        if all || self.is_calm(&value, delta_bytes) {
-                            convert(value, Reason::Early);
-                        }
-                    }
-                    Work::AddWholeCopy => convert(value, Reason::Early),
+                    Work::Prepare => convert(value, Reason::Early),
                     Work::RemoveWholeCopy => _ = whole_copy::remove(core, &value),
                     Work::RewriteBase => _ = shorten_chain(core, &value),
                     Work::WritePages { is_idle } => {
@@ -146,25 +118,9 @@ impl Cursor {
                 (self.part, self.handle) =
                     ((self.part + 1) % (core.keyspace.shards().len() * spaces), 0);
                 parts += 1;
-                if self.part == 0 {
-                    self.earlier_rates = std::mem::take(&mut self.rates);
-                }
             }
         }
         false
-    }
-
-    /// Whether a value has changed slowly since its last sample.
-    fn is_calm(&mut self, value: &Due, delta_bytes: u64) -> bool {
-        let (now, last) =
-            (RateSample { delta_bytes, at: time::now() }, self.earlier_rates.get(value));
-        let recent = last.filter(|last| now.at - last.at < RATE_INTERVAL);
-        self.rates.insert(value.clone(), *recent.unwrap_or(&now));
-        last.filter(|_| recent.is_none()).is_some_and(|last| {
-            let allowed = (now.at - last.at).as_secs_f64() * CALM_BYTES_PER_SECOND;
-            // The count starts again with a new base.
-            delta_bytes.checked_sub(last.delta_bytes).is_some_and(|bytes| bytes as f64 <= allowed)
-        })
     }
 
     fn work_for(&self, core: &Core, chain: &Chain) -> Option<Work> {
@@ -173,10 +129,7 @@ impl Cursor {
             if core.is_conversion_due(chain) {
                 return Some(Work::Convert);
             }
-            let delta_bytes = chain.records.deltas.bytes;
-            return core
-                .is_early_conversion_due(chain)
-                .then_some(Work::ConvertEarly { delta_bytes });
+            return core.is_early_conversion_due(chain).then_some(Work::Prepare);
         };
         if object.whole_copy().is_some() && core.is_memory_short(chain) {
             return Some(Work::RemoveWholeCopy);
@@ -190,7 +143,7 @@ impl Cursor {
         }
         let is_slow = is_idle && !core.log.admission.is_tight() && chain.is_slow_to_load();
         let rewrite = is_slow.then_some(Work::RewriteBase);
-        rewrite.or_else(|| core.is_whole_copy_due(chain).then_some(Work::AddWholeCopy))
+        rewrite.or_else(|| core.is_whole_copy_due(chain).then_some(Work::Prepare))
     }
 }
 
@@ -199,45 +152,6 @@ fn shorten_chain(core: &Core, value: &Due) -> Result<(), Retry> {
         Some((mut locked, key)) => Ok(locked.shorten_chain(&key)?),
         None => Ok(()),
     })
-}
-
-/// Writes new bases of the roots that are slow to load, before the store closes. After opening,
-/// their deltas would be found one read at a time, since each names only the previous one.
-pub(crate) fn shorten_chains(core: &Core) {
-    let log = &core.log;
-    // In a cluster, other nodes would have to commit the bases.
-    if log.is_stopping()
-        || log.is_shared()
-        || log.admission.is_tight()
-        || !core.collections.pages().may_exist()
-    {
-        return;
-    }
-    let (began, mut values) = (time::now(), Vec::new());
-    let time_left = || CLOSE_REWRITE_TIMEOUT.saturating_sub(time::since(began));
-    for (shard, number) in core.keyspace.shards().iter().zip(0..) {
-        let Some(shard) = shard.try_read_until(began + CLOSE_REWRITE_TIMEOUT) else { return };
-        for space in &shard.spaces {
-            // A table has fewer than 2^32 chains.
-            for handle in 0..space.chains.handles() as u32 {
-                let Some(chain) = space.chains.get(handle).filter(|it| it.is_slow_to_load()) else {
-                    continue;
-                };
-                let (hash, stamp) = (chain.hash, chain.stamp());
-                let address = ChainLocation::Handle(handle).address();
-                let value = ColdValue { shard: number, space: space.id, hash, address, stamp };
-                values.push((Reverse(chain.records.deltas.count), value));
-            }
-        }
-    }
-    values.sort_unstable();
-    for (_, value) in values {
-        let (sender, done) = channel();
-        core.collections.objects().request_rewrite(value, Box::new(move |_| _ = sender.send(())));
-        if recv_timeout(&done, time_left()).is_err() {
-            return;
-        }
-    }
 }
 
 /// Writes some pages of a value. False if it needs none, or none can be written now.

@@ -5,6 +5,7 @@
 //! [`Journal`] and applied to it afterwards, the last few under the shard's lock.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::worker::{MAX_ATTEMPTS, retrying};
 use super::{Due, PageReader};
@@ -52,6 +53,7 @@ pub(super) fn add(core: &Core, value: &Due) -> Result<bool, WriteError> {
         Arc::weak_count(&journal) > 0
             && journal.recorded() as u64 <= max_bytes
             && core.collections.pages().conversions.is_empty()
+            && !core.collections.pages().is_closing.load(Ordering::Acquire)
             && !core.is_closed()
     };
     let read = retrying(core, MAX_ATTEMPTS, |access| {

@@ -101,6 +101,14 @@ pub(crate) struct Worker {
     converting: Mutex<()>,
 }
 
+/// When the pauses of [`PREPARATION_BACKOFF`] end. They are separate, so that a value that changes
+/// too fast for a whole copy does not keep others from their pages.
+#[derive(Default)]
+struct Backoff {
+    conversion: Option<Instant>,
+    whole_copy: Option<Instant>,
+}
+
 #[derive(Default)]
 struct Progress {
     /// The last family examined.
@@ -150,9 +158,12 @@ impl Worker {
     /// reserved shards.
     pub(crate) fn run_conversions(&self) {
         let (core, pages) = (&*self.core, self.core.collections.pages());
-        let (mut next_conversion, mut next_preparation) = (time::now(), time::now());
+        let mut next_conversion = time::now();
+        let mut backoff = Backoff::default();
+        pages.has_converter.store(true, Ordering::Release);
         loop {
             let mut sleep = pages.sleep.lock();
+            pages.conversion_ended.notify_all();
             match pages.conversions.first() {
                 _ if core.is_closed() => return,
                 None => {
@@ -162,9 +173,7 @@ impl Worker {
                     };
                     drop(sleep);
                     // The walk through the chains queues it again while it is due.
-                    if time::now() >= next_preparation && !self.prepare(&value) {
-                        next_preparation = time::now() + PREPARATION_BACKOFF;
-                    }
+                    self.prepare(&value, &mut backoff);
                     pages.preparations.remove(&value);
                 }
                 Some(_) if time::now() < next_conversion => {
@@ -227,14 +236,21 @@ impl Worker {
         Ok(true)
     }
 
-    /// Converts a value early, or gives it a whole copy. False if that was due but not possible.
-    fn prepare(&self, value: &Due) -> bool {
-        if self.convert(value, Reason::Early).is_err() {
-            return false;
+    /// Converts a value early, or gives it a whole copy, if that is due.
+    fn prepare(&self, value: &Due, backoff: &mut Backoff) {
+        let is_closing = self.core.collections.pages().is_closing.load(Ordering::Acquire);
+        let is_over = |pause: Option<Instant>| pause.is_none_or(|end| time::now() >= end);
+        if (is_closing || is_over(backoff.conversion))
+            && self.convert(value, Reason::Early).is_err()
+        {
+            backoff.conversion = Some(time::now() + PREPARATION_BACKOFF);
+            return;
         }
         let _alone = self.converting.lock();
         // A page that cannot be read is reported as corruption, and the value works without a copy.
-        whole_copy::add(&self.core, value) == Ok(true)
+        if is_over(backoff.whole_copy) && whole_copy::add(&self.core, value) != Ok(true) {
+            backoff.whole_copy = Some(time::now() + PREPARATION_BACKOFF);
+        }
     }
 
     /// [`CONVERSION_BACKOFF`] limits the rate of these lines.
@@ -268,7 +284,7 @@ impl Worker {
             // The value is intact, and a later round tries again.
             match reason {
                 Reason::Memory => _ = self.convert(&value, reason),
-                Reason::Early => _ = self.prepare(&value),
+                Reason::Early => self.prepare(&value, &mut Backoff::default()),
             }
         }
         drop(self.converting.lock());

@@ -48,19 +48,45 @@ fn a_value_with_many_elements_answers_after_a_crash_without_being_loaded() {
     }
 }
 
+/// Asserts that the first command on "k" after a start loads far less than its `count` elements.
+fn assert_answers_from_pages(mut store: Store, addition: &str, count: usize) {
+    assert_eq!(store.number(&lookup(addition)), 1);
+    let loaded = store.stats().object_bytes as usize;
+    assert!(loaded < count * member(0).len() / 2, "{addition}: {loaded} bytes");
+    let length = match addition {
+        "HSET" => "HLEN k",
+        "SADD" => "SCARD k",
+        _ => "ZCARD k",
+    };
+    assert_eq!(store.number(length), count as u64);
+}
+
 #[test]
-fn a_value_that_changes_quickly_gets_no_pages() {
-    sim::run(1, || {
-        let mut store = Store::new(0, 64 << 20);
-        store.run(LIMIT);
-        for round in 0..20 {
-            add(&mut store, "SADD", "k", round * 500..(round + 1) * 500);
-            thread::sleep(Duration::from_millis(100));
-        }
-        assert_eq!(store.stats().pages_written, 0);
-        thread::sleep(Duration::from_secs(2));
-        assert!(store.has_whole_copy("k"));
-    });
+fn a_value_gets_its_pages_while_it_is_being_loaded() {
+    for (addition, seed) in ADDITIONS.into_iter().zip(seeds(3)) {
+        sim::run(seed, || {
+            let mut store = Store::new(0, 16 << 20);
+            store.run(LIMIT);
+            for round in 0..30 {
+                add(&mut store, addition, "k", round * 200..(round + 1) * 200);
+                thread::sleep(Duration::from_millis(20));
+            }
+            assert_answers_from_pages(store.crashed(seed), addition, 6000);
+        });
+    }
+}
+
+#[test]
+fn a_stop_right_after_loading_gives_a_value_its_pages() {
+    for (addition, seed) in ADDITIONS.into_iter().zip(seeds(3)) {
+        sim::run(seed, || {
+            let mut store = Store::new(0, 16 << 20);
+            add(&mut store, addition, "k", 0..ELEMENTS);
+            store.run(LIMIT);
+            assert_eq!(store.stats().pages_written, 0);
+            assert_answers_from_pages(store.reopened(), addition, ELEMENTS);
+        });
+    }
 }
 
 #[test]
