@@ -36,6 +36,7 @@ use crate::log::{Files, SegmentState};
 use crate::maintenance::recovery::validate;
 use crate::store::capture::Capture;
 use crate::store::core::Core;
+use crate::store::seal::expected_end;
 
 /// Bytes copied at once, and between two syncs. A sync of the log waits for at most that much.
 const COPY_BUFFER_BYTES: u64 = 1 << 20;
@@ -124,7 +125,7 @@ pub(crate) struct Backup {
     pub(crate) links_remote: bool,
     /// Files made so far.
     names: Vec<PathBuf>,
-    /// The lengths of the sealed log segments without their hints. A linked file's hint may not be
+    /// The offsets at which the frames of sealed log segments end. A linked file's hint may not be
     /// durable, and a store can do without it.
     required_lens: BTreeMap<String, u64>,
     /// Whether this backup created the directory.
@@ -312,7 +313,18 @@ impl Backup {
             } else {
                 if self.is_in_log(state.number) {
                     let name = from.file_name().unwrap_or_default().to_string_lossy();
-                    self.required_lens.insert(name.into_owned(), covered);
+                    let end = match state.summary {
+                        Some(summary) => Some(summary.end),
+                        // Validating the backup reports a corrupt header.
+                        None => {
+                            expected_end(&core.log.segments, state.number, covered).unwrap_or(None)
+                        }
+                    };
+                    let start = core.log.segments.start(state.number);
+                    self.required_lens.insert(
+                        name.into_owned(),
+                        end.map_or(BLOCK, |end| end.saturating_sub(start)),
+                    );
                 }
                 // A hint is complete once there is a summary.
                 let complete = state.summary.map_or(covered, |_| u64::MAX);

@@ -75,9 +75,10 @@ fn request(tail: &mut Tail) {
 }
 
 impl Committer {
-    /// Writes an opening frame before the store's threads start.
+    /// Writes the opening frame that the log needs, before the store's threads start.
     pub(crate) fn open_segment(&mut self) -> Result<()> {
-        self.log.request_opening_frame();
+        // Without waking the committer, which would then sync the first write early.
+        request(&mut self.log.hold());
         self.commit_all(Submission::Inline)
     }
 

@@ -148,3 +148,19 @@ fn a_violated_invariant_refuses_writes_until_a_restart() {
     assert!(engine.close().expect_err("failed").to_string().contains("two owners"));
     fill(&Engine::open(options(&io)).expect("open"), 1..2);
 }
+
+#[test]
+fn check_predicts_that_a_rebuild_refuses_a_corrupt_merged_segment() {
+    let _simulation = simulated();
+    let io = killed_store();
+    for path in io.list(Path::new("/store")).expect("listed") {
+        if path.to_string_lossy().contains("/checkpoint-") {
+            io.remove(&path).expect("removed");
+        } else if path.to_string_lossy().contains("/merged-") {
+            io.corrupt(&path, disk::BLOCK as u64 + 70, 1).expect("corrupted");
+        }
+    }
+    let report = tools::check(Path::new("/store"), &mut Settings::new(Arc::new(io.clone())));
+    assert!(report.expect("checked").refusal.is_some());
+    assert!(Engine::open(options(&io)).is_err());
+}

@@ -265,3 +265,16 @@ fn the_checkpoint_after_corruption_in_the_open_segment_begins_in_the_next_one() 
     let engine = Engine::open(settings(&image)).expect("it opens");
     assert_eq!(get(&engine, b"k2"), Some(value(2, 15_000)));
 }
+
+#[test]
+fn an_open_segment_that_is_exactly_full_is_verified() {
+    let _simulation = simulated();
+    let io = SimIo::new();
+    let engine = Engine::open(settings(&io)).expect("open");
+    for n in 0..3 {
+        assert!(wait(&engine, put(&engine, &name(n), &value(n, 20_000)).expect("put")));
+    }
+    assert_eq!(engine.durable(), 64 << 10);
+    let record = flip(&io, b"k0");
+    assert_eq!(scrub(&engine), [record.file.as_path()]);
+}

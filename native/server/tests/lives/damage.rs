@@ -152,6 +152,18 @@ fn damage_log(rng: &mut Rng, disk: &SimIo, is_closed: bool) -> Option<Duty> {
     })
 }
 
+/// Flips a bit in a frame of a local merged segment, if there is one.
+fn damage_merged(rng: &mut Rng, disk: &SimIo) -> Option<Duty> {
+    let mut paths = disk.file_names();
+    paths.retain(|path| path.to_string_lossy().contains("/merged-"));
+    let path = rng.choice(paths)?;
+    let frame = rng.choice(files::frames(&files::read(disk, &path)))?;
+    let offset = rng.u64(frame);
+    log::info!("a bit flips in {path:?} at {offset}");
+    disk.corrupt(&path, offset, 1).expect("corrupted");
+    Some(Duty::NoWrongAnswer)
+}
+
 /// On a damaged copy, `check` predicts the start, a refused start changes no file, and no answer is
 /// wrong.
 pub fn check(
@@ -164,7 +176,8 @@ pub fn check(
     if rng.bool() && !files::is_unopened_backup(&copy.disk) {
         files::checkpoints(&copy.disk).iter().for_each(|it| copy.disk.remove(it).expect("removed"));
     }
-    let Some(duty) = damage_log(rng, &copy.disk, is_closed) else { return };
+    let merged = if one_in(rng, 8) { damage_merged(rng, &copy.disk) } else { None };
+    let Some(duty) = merged.or_else(|| damage_log(rng, &copy.disk, is_closed)) else { return };
     let report = copy.check().expect("`check` reads a damaged store");
     let passes = report.corruptions.iter().all(|it| it.impact == Impact::Harmless);
     // `check` assumes that the number of shards does not change.

@@ -100,7 +100,9 @@ pub struct Plan {
 
 impl Plan {
     pub fn draw(rng: &mut Rng) -> Plan {
-        let segment_bytes = pick(rng, &[64, 64, 64, 128, 256]) << 10;
+        let has_tier = one_in(rng, 6);
+        // A low local limit gives a new store the smallest segments.
+        let segment_bytes = if has_tier { 64 } else { pick(rng, &[64, 64, 64, 128, 256]) } << 10;
         let has_old_lives = one_in(rng, 3);
         let mut weights = Vec::new();
         let adds_data = |(action, _): &(Action, usize)| {
@@ -121,7 +123,7 @@ impl Plan {
             keys_per_kind: pick(rng, &[1, 2, 2, 4]),
             max_item_bytes: pick(rng, &[20, 300, 300, 3000, 12_000]),
             has_archive: one_in(rng, 4),
-            has_tier: one_in(rng, 5),
+            has_tier,
             has_old_lives,
             weights,
         }

@@ -67,10 +67,9 @@ pub(crate) fn rebuild(
     let mut rebuild =
         Rebuild { inventory, options, log_id, hash_seed, hinted, state, table_sequence, width };
     let (chain, last) = rebuild.follow_log()?;
-    let mut from = 0;
-    while purpose == Purpose::Start
-        && let Some(next) = rebuild.pass(from)?
-    {
+    // A validation reads the same as any pass, but for a range of hashes without keys.
+    let mut from = if purpose == Purpose::Start { 0 } else { u64::MAX };
+    while let Some(next) = rebuild.pass(from)? {
         from = next;
     }
     Ok(Rebuilt { state: rebuild.state, chain, last })

@@ -266,7 +266,7 @@ impl Worker {
         let end = match state.summary {
             Some(summary) => Some(summary.end),
             // Frames that are not durable may be incomplete, or be replaced by a new leader's.
-            None if durable < start + covered => Some(durable.max(start)),
+            None if durable <= start + covered => Some(durable.max(start)),
             // A corrupt header there is found when that segment is verified.
             None => expected_end(segments, number, covered).unwrap_or(None),
         };
