@@ -333,9 +333,12 @@ impl Backup {
         }
         for name in other_files(capture.list.as_ref()) {
             let from = files.dir.join(&name);
-            let file = files.open(&from, OpenMode::Read)?;
             // Without a checkpoint opening takes longer.
             let may_have_gaps = name.starts_with(CHECKPOINT_PREFIX);
+            let file = match files.open(&from, OpenMode::Read) {
+                Err(error) if may_have_gaps && error.kind() == ErrorKind::NotFound => continue,
+                file => file?,
+            };
             let name = if name == MANIFEST_FILE { NEW_MANIFEST_FILE } else { &name };
             let (to, len) = (self.path.join(name), file.len()?);
             copies.push(Copy { file, to, bytes: len, len, may_have_gaps });

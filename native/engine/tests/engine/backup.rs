@@ -372,3 +372,18 @@ fn a_backup_opens_although_a_power_cut_has_undone_a_linked_hint() {
     let restored = Engine::open(at("/backup", quiet(Arc::new(image)))).expect("it opens");
     assert_eq!(get(&restored, b"a"), Some(vec![1; 50_000]));
 }
+
+#[test]
+fn a_backup_and_a_snapshot_do_without_a_checkpoint_that_is_missing() {
+    let _simulation = simulated();
+    let io = SimIo::new();
+    let options = quiet(Arc::new(io.clone()));
+    let engine = Engine::open(options.clone()).expect("open");
+    put(&engine, b"key", b"value").expect("put");
+    crate::common::watch::checkpoint(&engine).expect("checkpoint");
+    io.remove(Path::new("/store/checkpoint-000000000001")).expect("removed");
+    engine.snapshot().expect("a snapshot");
+    backup(&engine, Path::new("/backup")).expect("a backup");
+    let restored = Engine::open(at("/backup", options)).expect("it opens");
+    assert_eq!(get(&restored, b"key"), Some(b"value".to_vec()));
+}

@@ -472,3 +472,32 @@ fn an_idle_store_frees_the_memory_of_a_little_garbage() {
     });
     assert!((0..1300u32).all(|n| get(&engine, &n.to_le_bytes()).is_some()));
 }
+
+#[test]
+fn the_older_checkpoint_is_not_used_with_a_new_merged_segment_of_an_old_id() {
+    let _simulation = simulated();
+    let io = SimIo::new();
+    let engine = open(&io);
+    put(&engine, b"gone", b"1").expect("put");
+    fill(&engine);
+    merge(&engine).expect("merge");
+    let merged = files(&io, "/merged-");
+    delete(&engine, b"gone");
+    put(&engine, b"kept", b"1").expect("put");
+    sync_all(&engine);
+    merge(&engine).expect("merge");
+    assert_eq!((merged.len(), files(&io, "/merged-").len()), (1, 0));
+
+    let io = io.snapshot();
+    let engine = open(&io);
+    fill(&engine);
+    let images = Arc::new(Mutex::new(Vec::new()));
+    let taken = Arc::clone(&images);
+    io.on_call(Box::new(move |io, _| taken.lock().push(io.snapshot())));
+    merge(&engine).expect("merge");
+    let images = std::mem::take(&mut *images.lock());
+    assert!(images.iter().any(|image| files(image, "/merged-") == merged));
+    for (from, engine) in images.iter().flat_map(reopened) {
+        assert_eq!((engine.stats().keys, get(&engine, b"gone")), (2, None), "{from}");
+    }
+}

@@ -43,15 +43,8 @@ struct Recovery {
 
 impl Checks<'_> {
     /// All sources of the index give the same permitted state, and continue in the same place.
-    pub fn recoveries(&mut self, coverage: &mut Coverage) {
+    pub fn recoveries(&mut self, coverage: &mut Coverage) -> LogEnd {
         assert_intact(self.machine);
-        // The rarest ends get more of the events.
-        if matches!(self.compare_sources(coverage), LogEnd::NoFile | LogEnd::Compacted) {
-            (0..2).for_each(|_| _ = self.compare_sources(coverage));
-        }
-    }
-
-    fn compare_sources(&mut self, coverage: &mut Coverage) -> LogEnd {
         let sources: &[Source] = match files::checkpoints(&self.machine.disk).len() {
             0 => &[Source::Rebuild],
             1 => &[Source::Newest, Source::Rebuild],
@@ -111,7 +104,7 @@ impl Checks<'_> {
             Event::Snapshot => copy_snapshot(&process),
             Event::Nothing => {
                 let end = files::log_end(&copy.disk, copy.plan.segment_bytes, position.frame);
-                assert_ne!(end, LogEnd::Torn, "a later write could complete the torn frame");
+                assert_ne!(end, LogEnd::Torn, "a later write could revive a discarded frame");
                 copy.after_power_cut(self.rng)
             }
             Event::SmallWrite | Event::LargeWrite | Event::Conversion => {
@@ -178,15 +171,14 @@ impl Checks<'_> {
         }
         log::info!("shrinking");
         let copy = self.machine.copy();
-        let settings = Settings { has_maintenance: true, has_spares: true, ..self.settings };
+        let settings = Settings { has_maintenance: true, writes_zeros: true, ..self.settings };
         let mut process = Process::start(&copy, settings).expect("a copy starts");
         assert_flush_frees_pages(&mut process);
         let is_small = |_| {
             assert!(process.sync());
             clock::pass(10_000);
             let log = files::log_segments(&copy.disk).into_iter().map(files::segment_path);
-            let lens =
-                log.chain([files::path("spare")]).map(|it| files::read(&copy.disk, &it).len());
+            let lens = log.map(|it| files::read(&copy.disk, &it).len());
             lens.sum::<usize>() as u64 <= max_bytes
         };
         assert!(

@@ -118,9 +118,10 @@ fn damage_log(rng: &mut Rng, disk: &SimIo, is_closed: bool) -> Option<Duty> {
     let frames = files::frames(&bytes);
     let later_frames = near_end(frames.len())?;
     let frame = &frames[frames.len() - 1 - later_frames];
+    let is_confirmed = files::is_confirmed(&bytes, frame.start);
     let frame = frame.start as usize..bytes.len().min(frame.end as usize);
     // A rebuild reads all frames of the last segment.
-    let is_read = later_segments == 0 && later_frames > 0 && files::checkpoints(disk).is_empty();
+    let is_read = later_segments == 0 && is_confirmed && files::checkpoints(disk).is_empty();
     let damage = pick(rng, &DAMAGES);
     log::info!("{damage:?} in {path:?} at {frame:?}, before {later_frames} frames");
     match damage {
@@ -147,7 +148,7 @@ fn damage_log(rng: &mut Rng, disk: &SimIo, is_closed: bool) -> Option<Duty> {
         _ if later_segments > 0 => Duty::NoWrongAnswer,
         CutPadding | CutFrames | RemoveSegment => Duty::Nothing,
         _ if is_read => Duty::Refusal,
-        _ if later_frames > 0 || is_closed => Duty::NoWrongAnswer,
+        _ if is_confirmed || is_closed => Duty::NoWrongAnswer,
         _ => Duty::Nothing,
     })
 }

@@ -66,6 +66,11 @@ fn footer_word(disk: &SimIo, index: u64) -> Option<u64> {
     Some(word(&bytes, trailer - word(&bytes, trailer + 8) + 8 * index))
 }
 
+/// Whether frames were written while the newest checkpoint was taken.
+pub fn has_fuzzy_checkpoint(disk: &SimIo) -> bool {
+    footer_word(disk, 2) < footer_word(disk, 6)
+}
+
 pub fn checkpoint_shards(disk: &SimIo) -> Option<u16> {
     footer_word(disk, 11).map(|shards| shards as u16)
 }
@@ -94,6 +99,24 @@ pub fn frames(segment: &[u8]) -> Vec<Range<u64>> {
     std::iter::successors(at(BLOCK), |frame| at(frame.end.next_multiple_of(BLOCK))).collect()
 }
 
+/// The offsets of all frame headers, also behind a gap.
+fn headers(segment: &[u8]) -> impl Iterator<Item = u64> {
+    let blocks = segment.chunks(BLOCK as usize).zip((0..).step_by(BLOCK as usize));
+    blocks.filter(|(block, _)| block.starts_with(b"FRM1")).map(|(_, offset)| offset)
+}
+
+/// Whether a later frame says that the one at this offset was durable.
+pub fn is_confirmed(segment: &[u8], offset: u64) -> bool {
+    headers(segment).any(|later| word(segment, later + 24) > word(segment, offset + 16))
+}
+
+pub fn has_closing_frame(disk: &SimIo) -> bool {
+    log_segments(disk).pop().is_some_and(|id| {
+        let bytes = read(disk, &segment_path(id));
+        frames(&bytes).pop().is_some_and(|frame| bytes[frame.start as usize + 60] & 1 == 1)
+    })
+}
+
 /// Classifies the end of the log, whose next frame recovery has numbered `next_frame`.
 pub fn log_end(disk: &SimIo, segment_bytes: u64, next_frame: u64) -> LogEnd {
     let log_next = word(&read(disk, &path("SEGMENTS")), 40);
@@ -111,7 +134,9 @@ pub fn log_end(disk: &SimIo, segment_bytes: u64, next_frame: u64) -> LogEnd {
         LogEnd::Compacted
     } else if checkpoint_end > id * segment_bytes + len {
         LogEnd::NoFile
-    } else if (end..len.min(end + BLOCK)).step_by(512).any(|sector| word(&bytes, sector) != 0) {
+    } else if (end..len.min(end + BLOCK)).step_by(512).any(|sector| word(&bytes, sector) != 0)
+        || headers(&bytes).any(|offset| offset >= end)
+    {
         LogEnd::Torn
     } else if end == BLOCK {
         LogEnd::Empty

@@ -1,15 +1,19 @@
 //! One life: a start, some actions, and an end at any I/O call.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use fastrand::Rng;
-use ferric_engine::io::sim::Fault;
+use ferric_engine::io::sim::{Fault, Latency};
 use ferric_engine::{Durability, Engine};
 use ferric_runtime::sim::{self, probe::mark};
 use ferric_runtime::sync::Mutex;
+use ferric_runtime::thread;
 use ferric_test_support::Deadline;
 
 use crate::clock::{self, now_ms};
+use crate::course::{Course, End};
+use crate::coverage::LogEnd;
 use crate::history::History;
 use crate::machine::Machine;
 use crate::model::{Key, State};
@@ -31,18 +35,6 @@ pub struct Remains {
     pub backup: Option<(Machine, State)>,
 }
 
-/// When a life ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
-    DuringStart,
-    DuringActions,
-    /// In the sync of a last, long frame, which is therefore often torn.
-    DuringWrite,
-    AfterActions,
-    DuringClose,
-    AfterClose,
-}
-
 /// Chooses the I/O call at which the process dies, evenly among all from some moment on. The
 /// process itself runs on, but only the copy from that call is used.
 struct Death {
@@ -51,7 +43,7 @@ struct Death {
     is_near: bool,
     calls: u32,
     chosen: Option<(Machine, History)>,
-    /// The first call that this fault fits fails, after so many others.
+    /// See [`Course::fault`].
     fault: Option<(Fault, u32)>,
 }
 
@@ -76,32 +68,31 @@ impl Death {
     }
 }
 
+fn draw_latency(rng: &mut Rng) -> Latency {
+    let rng = Mutex::new(rng.fork());
+    Arc::new(move |_| {
+        let rng = &mut *rng.lock();
+        Duration::from_micros(if one_in(rng, 12) { 20_000 } else { rng.u64(500..5000) })
+    })
+}
+
 /// Runs a life on `machine`, whose store has the last state of `history`.
 pub fn run(
     rng: &mut Rng,
     machine: &Machine,
     history: History,
     settings: Settings,
+    log_end: LogEnd,
     last_id: &mut u64,
 ) -> Remains {
-    use End::*;
-    let ends = [
-        DuringStart,
-        DuringActions,
-        DuringActions,
-        DuringWrite,
-        AfterActions,
-        DuringClose,
-        AfterClose,
-    ];
-    let end = pick(rng, &ends);
-    let actions: u32 = if end == DuringStart { 0 } else { pick(rng, &[0, 1, 3, 50]) };
-    let faults = [Fault::FailedSync, Fault::FailedSync, Fault::Eio, Fault::Enospc];
-    let fault = one_in(rng, 4).then(|| (pick(rng, &faults), rng.u32(..8)));
-    log::info!("{actions} actions, end {end:?}, fault {fault:?}, {settings:?}");
-
+    let course = Course::draw(rng, &machine.plan, settings, log_end);
+    log::info!("{course:?}, {settings:?}");
+    let Course { end, fault, .. } = course;
+    if course.is_disk_slow {
+        machine.disk.set_latency(draw_latency(rng));
+    }
     let history = Arc::new(Mutex::new(history));
-    let is_near = end == DuringStart;
+    let is_near = end == End::Start;
     let death = Arc::new(Mutex::new(Death {
         rng: rng.fork(),
         engine: Weak::new(),
@@ -140,25 +131,10 @@ pub fn run(
         history.lock().acknowledge_all();
         first_frame = life.process.engine().committed().frame;
         death.lock().engine = Arc::downgrade(life.process.engine());
-        let last_actions = life.rng.u32(1..=4);
-        for left in (0..actions).rev() {
-            death.lock().is_near = left < last_actions && !matches!(end, DuringWrite | DuringClose);
-            life.act();
-        }
-        if end == DuringWrite {
-            clock::avoid_deadline();
-            death.lock().is_near = true;
-            life.write(Change::FillSegment);
-            life.sync();
-        }
-        life.inspect();
-        if matches!(end, DuringClose | AfterClose) {
-            death.lock().is_near = true;
-            is_closed = life.close() && end == AfterClose;
-        }
+        is_closed = life.follow(course, &death);
     }
     machine.disk.on_call(Box::new(|_, _| {}));
-    let chosen = death.lock().chosen.take().filter(|_| !matches!(end, AfterActions | AfterClose));
+    let chosen = death.lock().chosen.take().filter(|_| course.is_interrupted);
     let (machine, history) = chosen.unwrap_or_else(|| (machine.copy(), history.lock().clone()));
     let has_written = history.committed.frame > first_frame;
     let backup = life.and_then(|life| {
@@ -184,9 +160,55 @@ struct Life<'l> {
 }
 
 impl Life<'_> {
-    fn act(&mut self) {
+    /// Returns whether the log must have got its closing frame.
+    fn follow(&mut self, course: Course, death: &Mutex<Death>) -> bool {
+        let last_actions = self.rng.u32(1..=4);
+        for left in (0..course.actions).rev() {
+            death.lock().is_near = left < last_actions && course.end == End::Actions;
+            let action = self.process.machine.plan.action(self.rng);
+            self.act(action);
+        }
         clock::avoid_deadline();
-        let action = self.process.machine.plan.action(self.rng);
+        match course.end {
+            // The log takes some writes to notice that its disk is slow.
+            End::Burst => (0..9).for_each(|_| _ = self.write(Change::Set) && self.sync()),
+            End::Garbage => self.write_all(&[Change::ExceedSegment, Change::Shrink]),
+            End::Expiry => {
+                let mut changes =
+                    [Change::FillSegment, Change::Set, Change::FillSegment, Change::ExpireNewest];
+                self.rng.shuffle(&mut changes[2..]);
+                self.write_all(&changes);
+                self.act(Action::OutliveKeys);
+                self.write_all(&[Change::ExceedSegment, Change::Shrink]);
+                self.act(Action::IdleSeconds);
+            }
+            _ => {}
+        }
+        self.inspect();
+        death.lock().is_near = true;
+        match course.end {
+            End::Start | End::Actions => {}
+            End::LongFrame => _ = self.write(Change::FillSegment) && self.sync(),
+            End::Burst => {
+                for _ in 0..12 {
+                    self.write(Change::Set);
+                    thread::sleep(Duration::from_micros(self.rng.u64(300..1500)));
+                }
+            }
+            End::Garbage | End::Expiry | End::Housekeeping => {
+                for _ in 0..last_actions {
+                    let action =
+                        pick(self.rng, &[Action::Compact, Action::Checkpoint, Action::IdleSeconds]);
+                    self.act(action);
+                }
+            }
+            End::Close => return self.close() && !course.is_interrupted,
+        }
+        false
+    }
+
+    fn act(&mut self, action: Action) {
+        clock::avoid_deadline();
         let engine = Arc::clone(self.process.engine());
         log::info!("{action:?} at {:?}", engine.committed());
         match action {
@@ -215,6 +237,10 @@ impl Life<'_> {
         }
         (0..self.rng.u8(..3)).for_each(|_| sim::preempt());
         self.history.lock().committed = engine.committed();
+    }
+
+    fn write_all(&mut self, changes: &[Change]) {
+        changes.iter().for_each(|change| self.act(Action::Write(*change)));
     }
 
     fn state(&self) -> State {
@@ -324,7 +350,7 @@ impl Life<'_> {
 
     fn outlive_keys(&mut self) {
         clock::pass_deadline();
-        if self.rng.bool() {
+        if one_in(self.rng, 4) {
             return;
         }
         let mut state = self.state();
@@ -399,7 +425,7 @@ impl Life<'_> {
         }
     }
 
-    /// Returns whether the log must have got its closing frame.
+    /// Returns whether the disk was healthy.
     fn close(&self) -> bool {
         let closed = self.process.engine().close().map_err(|error| error.to_string());
         self.allow(closed).inspect(|()| self.history.lock().acknowledge_all());

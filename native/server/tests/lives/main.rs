@@ -4,6 +4,7 @@
 mod archive;
 mod checks;
 mod clock;
+mod course;
 mod coverage;
 mod damage;
 mod files;

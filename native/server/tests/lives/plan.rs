@@ -35,6 +35,8 @@ pub enum Change {
     Rename,
     Copy,
     Expire,
+    /// Lets the small value that was written last expire at the next deadline.
+    ExpireNewest,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -173,7 +175,7 @@ pub struct Settings {
     pub checkpoint_bytes: u64,
     pub checkpoint_interval: Duration,
     pub has_maintenance: bool,
-    pub has_spares: bool,
+    pub writes_zeros: bool,
     pub is_archived: bool,
     /// With 0, the tier's segments come back.
     pub local_limit: u64,
@@ -193,7 +195,7 @@ impl Settings {
             checkpoint_bytes: pick(rng, &[0, 100_000, 64 << 20]),
             checkpoint_interval: Duration::from_secs(pick(rng, &[1, 300])),
             has_maintenance: plan.can_fill_disk() || plan.has_tier || !one_in(rng, 4),
-            has_spares: rng.bool(),
+            writes_zeros: rng.bool(),
             is_archived: plan.has_archive && !one_in(rng, 8),
             local_limit: pick(rng, &[0, 1, 2, 6]) * plan.segment_bytes,
         }
@@ -205,7 +207,7 @@ impl Settings {
             durability: ON_REQUEST,
             max_undurable: 64 << 20,
             has_maintenance: false,
-            has_spares: false,
+            writes_zeros: false,
             is_archived: false,
             local_limit: 0,
             ..self

@@ -84,7 +84,7 @@ fn engine_options(machine: &Machine, settings: Settings) -> Options {
         compression: settings.compression,
         merge_rate: 0,
         scrub_interval: Duration::from_secs(if settings.has_maintenance { 3600 } else { 0 }),
-        spare_segments: settings.has_spares,
+        spare_segments: settings.writes_zeros,
         maintenance: settings.has_maintenance,
         checkpoint_bytes: settings.checkpoint_bytes,
         checkpoint_interval: settings.checkpoint_interval,
@@ -251,7 +251,8 @@ impl Process {
         for db in 0..DATABASES {
             self.select(db);
             let names = self.ask("KEYS *")?;
-            keys.extend(names.iter().map(|name| Key::parse(db, name).expect("a written key")));
+            let parse = |name: &String| Key::parse(db, name).ok_or(format!("unknown key {name:?}"));
+            keys.extend(names.iter().map(|name| parse(name).expect("a key that was written")));
         }
         Ok(keys)
     }

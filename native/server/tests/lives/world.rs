@@ -6,7 +6,7 @@ use fastrand::Rng;
 use ferric_runtime::sim::probe::{mark, set_broken};
 
 use crate::checks::Checks;
-use crate::coverage::Coverage;
+use crate::coverage::{Coverage, LogEnd};
 use crate::damage::{self, Unreadable};
 use crate::history::History;
 use crate::life::{self, Remains};
@@ -34,6 +34,7 @@ pub struct World {
     machine: Machine,
     history: History,
     shards: u16,
+    log_end: LogEnd,
     last_id: u64,
     /// See [`Checks::is_old`].
     is_old: bool,
@@ -52,6 +53,7 @@ impl World {
             fault,
             machine: Machine::new(&plan),
             history: History::starting_with(State::default()),
+            log_end: LogEnd::NoFile,
             last_id: 0,
             is_old: false,
             coverage: Coverage::default(),
@@ -74,7 +76,14 @@ impl World {
         log::info!("{old_faults} old faults, {lost} checkpoints lost, {unreadable:?}");
 
         set_old_faults(old_faults, self.fault);
-        let remains = life::run(rng, machine, self.history.clone(), settings, &mut self.last_id);
+        let remains = life::run(
+            rng,
+            machine,
+            self.history.clone(),
+            settings,
+            self.log_end,
+            &mut self.last_id,
+        );
         set_old_faults(0, self.fault);
         self.is_old = old_faults > 0 || self.is_old && !remains.has_written;
         unreadable.heal(&remains.machine.disk);
@@ -90,9 +99,12 @@ impl World {
         self.history = remains.history;
         let World { rng, machine, history, .. } = self;
         let mut checks = Checks { rng, machine, history, settings, is_old: self.is_old };
-        checks.recoveries(&mut self.coverage);
+        self.log_end = checks.recoveries(&mut self.coverage);
+        if remains.is_closed && checks.history.committed.frame > 1 {
+            assert!(files::has_closing_frame(&machine.disk), "the last write could pass for torn");
+        }
         let state = checks.history.current();
-        if one_in(checks.rng, 3) {
+        if one_in(checks.rng, 3) || files::has_fuzzy_checkpoint(&machine.disk) {
             let expected = state.contents();
             damage::check(checks.rng, &machine.copy(), settings, &expected, remains.is_closed);
         }

@@ -12,6 +12,10 @@ use crate::plan::{Change, Plan, one_in, pick};
 const MAX_ITEMS: usize = 32;
 /// More than the headers and the key of a frame with one string.
 const OVERHEAD_BYTES: u64 = 200;
+/// Large values mostly have keys of their own, so that a segment can stay live while later ones are
+/// compacted.
+const FILLING_KEY: Key = Key { db: 0, kind: Kind::String, number: 8 };
+const EXCEEDING_KEY: Key = Key { number: 9, ..FILLING_KEY };
 
 pub struct Writes<'w> {
     pub rng: &'w mut Rng,
@@ -37,11 +41,11 @@ impl Writes<'_> {
             Change::FillSegment => {
                 let free = segment_bytes - self.written.next_multiple_of(BLOCK) % segment_bytes;
                 let left = pick(self.rng, &[0, BLOCK, 2 * BLOCK]);
-                self.set(free.saturating_sub(left + OVERHEAD_BYTES))
+                self.set_large(FILLING_KEY, free.saturating_sub(left + OVERHEAD_BYTES))
             }
             Change::ExceedSegment => {
                 let len = self.rng.u64(segment_bytes - BLOCK..segment_bytes * 9 / 4);
-                self.set(len)
+                self.set_large(EXCEEDING_KEY, len)
             }
             Change::Shrink => {
                 let strings = self.state.values.iter().filter(|(key, _)| key.kind == Kind::String);
@@ -64,6 +68,12 @@ impl Writes<'_> {
             Change::Copy => {
                 let from = self.existing(|key| key.kind <= Kind::Json)?;
                 Write::Copy(from, Some(self.key(from.kind)).filter(|to| *to != from)?)
+            }
+            Change::ExpireNewest => {
+                let values =
+                    self.state.values.iter().filter(|(key, _)| key.number < FILLING_KEY.number);
+                let (key, _) = values.max_by_key(|(_, value)| value.items.last().map(Item::id))?;
+                Write::Expire(*key, Some(next_deadline_ms()))
             }
             Change::Expire => self.expire()?,
         }])
@@ -95,6 +105,14 @@ impl Writes<'_> {
     fn set(&mut self, len: u64) -> Write {
         let expiry_ms = one_in(self.rng, 5).then(|| self.deadline());
         Write::Set(self.key(Kind::String), self.item(len as usize), expiry_ms)
+    }
+
+    fn set_large(&mut self, key: Key, len: u64) -> Write {
+        if one_in(self.rng, 4) {
+            self.set(len)
+        } else {
+            Write::Set(key, self.item(len as usize), None)
+        }
     }
 
     fn set_small(&mut self) -> Write {

@@ -81,10 +81,16 @@ impl Engine {
         if let Some(list) = list.as_mut().filter(|list| list.newest != 0) {
             list.older = 0;
             let path = files.checkpoint_path(list.newest);
-            let file = files.open(&path, OpenMode::Read)?;
-            replayed_from = read_footer(&file).ok().map(|footer| footer.of.mark.position);
-            let file = core.storage.snapshots().hold(path.clone(), file);
-            sources.push((path, Source::Checkpoint(file)));
+            match files.open(&path, OpenMode::Read) {
+                // A start on a full disk deletes a rejected checkpoint, but leaves it listed.
+                Err(error) if error.kind() == ErrorKind::NotFound => list.newest = 0,
+                file => {
+                    let file = file?;
+                    replayed_from = read_footer(&file).ok().map(|footer| footer.of.mark.position);
+                    let file = core.storage.snapshots().hold(path.clone(), file);
+                    sources.push((path, Source::Checkpoint(file)));
+                }
+            }
         }
         for state in capture.segments() {
             let start = segments.start(state.number);

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use crossbeam_epoch as epoch;
 
 use crate::base::io::OpenMode;
+use crate::base::probe::broken;
 use crate::format::address::{Region, position, region};
 use crate::format::record::segments_file::{ListedSegment, SegmentsFile};
 use crate::keyspace::index::{Slot, TableCopy};
@@ -262,7 +263,11 @@ impl Checkpointer {
     /// The list could not be replaced, or it is not known whether it was.
     pub(crate) fn publish_segments(&self) -> std::io::Result<()> {
         let _layout = self.core.storage.lock_layout();
-        self.replace_list(&self.list([self.newest, self.older], &[]), &[])
+        // The older checkpoint may point into a removed segment, whose ID a new one has taken since
+        // a restart. It would then seem usable again.
+        let older =
+            if broken!("the older checkpoint outlives its segments") { self.older } else { 0 };
+        self.replace_list(&self.list([self.newest, older], &[]), &[])
     }
 
     fn replace_list(&self, list: &SegmentsFile, removed: &[u64]) -> std::io::Result<()> {

@@ -155,7 +155,9 @@ impl Disk {
 
     pub(super) fn closed(&mut self, id: InodeId) {
         self.inode_mut(id).handles -= 1;
-        self.reap();
+        if !self.names.current().values().any(|named| *named == id) {
+            self.reap();
+        }
     }
 
     pub(super) fn write(

@@ -134,10 +134,11 @@ impl Inode {
         }
     }
 
-    /// Makes it permanently unspecified which of the unsynced changes are on disk.
+    /// Makes it permanently unspecified which of the unsynced changes are on disk. An allocation
+    /// has no pages that could be marked clean: it stays in the journal for the next sync.
     pub(super) fn fail_sync(&mut self) {
         for op in &mut self.ops {
-            if op.progress == Progress::Unsynced {
+            if op.progress == Progress::Unsynced && !matches!(op.change, Change::Extend { .. }) {
                 op.progress = Progress::Unspecified;
             }
         }
