@@ -394,3 +394,27 @@ fn an_idle_servers_backup_starts_a_cluster() {
         assert_eq!(get(&again, b"later"), Some(b"value".to_vec()));
     }
 }
+
+#[test]
+fn sequence_numbers_do_not_go_back_when_the_newest_records_were_compacted() {
+    let _simulation = simulated();
+    let last_sequence = |io: &SimIo| {
+        let record = disk::records(io).pop().expect("a record");
+        let bytes = disk::bytes(io, &record.file);
+        u64::from_le_bytes(*bytes[record.offset + 16..].first_chunk().expect("a header")) >> 16
+    };
+    let io = SimIo::new();
+    let engine = open(&io, SHARDS);
+    put_durably(&engine, b"key", &[1; 100_000]);
+    crate::common::write(&engine, 0, &[(b"key", None)]).expect("delete");
+    engine.close().expect("close");
+    let of_deletion = last_sequence(&io);
+    let engine = open(&io, SHARDS);
+    merge(&engine).expect("merge");
+    engine.close().expect("close");
+    assert!(disk::records(&io).is_empty());
+    let engine = open(&io, OTHER_SHARDS);
+    put_durably(&engine, b"key", b"again");
+    engine.close().expect("close");
+    assert!(last_sequence(&io) > of_deletion);
+}

@@ -103,8 +103,8 @@ impl Checks<'_> {
             Event::Backup => process.back_up().expect("a backup"),
             Event::Snapshot => copy_snapshot(&process),
             Event::Nothing => {
-                let end = files::log_end(&copy.disk, copy.plan.segment_bytes, position.frame);
-                assert_ne!(end, LogEnd::Torn, "a later write could revive a discarded frame");
+                let has_stale = files::has_header_from(&copy.disk, position.frame);
+                assert!(!has_stale, "a later write could revive a discarded frame");
                 copy.after_power_cut(self.rng)
             }
             Event::SmallWrite | Event::LargeWrite | Event::Conversion => {

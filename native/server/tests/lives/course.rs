@@ -22,6 +22,8 @@ pub enum End {
     Garbage,
     /// The same, after a key has expired whose older records are in a segment that stays live.
     Expiry,
+    /// An oversized segment of garbage after a checkpoint, for the next life to compact.
+    Oversized,
     Close,
 }
 
@@ -48,6 +50,8 @@ impl Course {
             Housekeeping
         } else if is_disk_slow && settings.durability == Durability::Quorum && rng.bool() {
             Burst
+        } else if plan.has_old_lives && one_in(rng, 8) {
+            Oversized
         } else {
             pick(rng, &[Start, Actions, Actions, Actions, LongFrame, Garbage, Expiry, Close, Close])
         };

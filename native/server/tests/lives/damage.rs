@@ -27,7 +27,7 @@ impl Unreadable {
         let mut flipped = Vec::new();
         for path in files::checkpoints(disk).into_iter().take(count) {
             // A backup that lacks a file is refused as an incomplete copy.
-            if one_in(rng, 3) && !files::is_unopened_backup(disk) {
+            if one_in(rng, 3) && !files::requires_checkpoints(disk) {
                 disk.remove(&path).expect("removed");
             } else {
                 let offset = pick(rng, &[0, files::read(disk, &path).len() as u64 - 1]);
@@ -174,7 +174,7 @@ pub fn check(
     expected: &Contents,
     is_closed: bool,
 ) {
-    if rng.bool() && !files::is_unopened_backup(&copy.disk) {
+    if rng.bool() && !files::requires_checkpoints(&copy.disk) {
         files::checkpoints(&copy.disk).iter().for_each(|it| copy.disk.remove(it).expect("removed"));
     }
     let merged = if one_in(rng, 8) { damage_merged(rng, &copy.disk) } else { None };
@@ -230,9 +230,11 @@ pub fn check_open_segment(copy: &Machine, settings: Settings) {
     eventually("the scrub ends", || process.engine().scrub_status().finished >= ticket);
     [1001; 4].into_iter().for_each(clock::pass);
     let image = copy.copy();
+    // A later pass may have found the rewritten block intact.
+    let is_suspect = !process.engine().corruption().is_empty();
     process.discard();
     // The failing disk does not keep the block that the store has rewritten from memory.
-    if files::read(&image.disk, &path).get(offset) == Some(&bytes[offset]) {
+    if is_suspect && files::read(&image.disk, &path).get(offset) == Some(&bytes[offset]) {
         image.disk.corrupt(&path, offset as u64, 1).expect("corrupted");
     }
     let mut process = Process::start(&image, settings).expect("it starts despite the bad block");

@@ -48,8 +48,14 @@ pub fn word(bytes: &[u8], offset: u64) -> u64 {
     word.copied().map_or(0, u64::from_le_bytes)
 }
 
-pub fn is_unopened_backup(disk: &SimIo) -> bool {
-    read(disk, &path("STORE")).get(36) == Some(&1)
+/// Whether `EXTENT` lists checkpoints, as that of a backup does until a start has replaced it.
+pub fn requires_checkpoints(disk: &SimIo) -> bool {
+    let extent = read(disk, &path("EXTENT"));
+    memchr::memmem::find(
+        &extent[..extent.len().min(word(&extent, 12) as u32 as usize)],
+        b"checkpoint-",
+    )
+    .is_some()
 }
 
 /// The listed checkpoints that exist, the newest first.
@@ -108,6 +114,14 @@ fn headers(segment: &[u8]) -> impl Iterator<Item = u64> {
 /// Whether a later frame says that the one at this offset was durable.
 pub fn is_confirmed(segment: &[u8], offset: u64) -> bool {
     headers(segment).any(|later| word(segment, later + 24) > word(segment, offset + 16))
+}
+
+/// Whether the last segment has the header of a frame with this number or a higher one.
+pub fn has_header_from(disk: &SimIo, number: u64) -> bool {
+    log_segments(disk).pop().is_some_and(|id| {
+        let bytes = read(disk, &segment_path(id));
+        headers(&bytes).any(|offset| word(&bytes, offset + 40) >= number)
+    })
 }
 
 pub fn has_closing_frame(disk: &SimIo) -> bool {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use ferric_engine::io::sim::{Fault, Latency};
-use ferric_engine::{Durability, Engine};
+use ferric_engine::{CLOCK_SETTLING_MS, Durability, Engine};
 use ferric_runtime::sim::{self, probe::mark};
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::thread;
@@ -27,6 +27,9 @@ const UNLIMITED_BYTES: u64 = 1 << 40;
 pub struct Remains {
     pub machine: Machine,
     pub history: History,
+    pub end: End,
+    /// The archiver has run on a failing disk, which may not have kept its proof of ownership.
+    pub may_lose_archive: bool,
     /// The store was closed on a healthy disk.
     pub is_closed: bool,
     /// This life has made a frame durable.
@@ -81,11 +84,14 @@ pub fn run(
     rng: &mut Rng,
     machine: &Machine,
     history: History,
-    settings: Settings,
+    mut settings: Settings,
     log_end: LogEnd,
     last_id: &mut u64,
 ) -> Remains {
     let course = Course::draw(rng, &machine.plan, settings, log_end);
+    if course.end == End::Oversized {
+        settings.checkpoint_bytes = u64::MAX;
+    }
     log::info!("{course:?}, {settings:?}");
     let Course { end, fault, .. } = course;
     if course.is_disk_slow {
@@ -119,6 +125,7 @@ pub fn run(
             last_id,
             max_undurable: settings.max_undurable,
             is_disk_limited: capacity.is_some(),
+            may_lose_archive: false,
             backup: None,
         }),
         Err(error) => {
@@ -134,6 +141,7 @@ pub fn run(
         is_closed = life.follow(course, &death);
     }
     machine.disk.on_call(Box::new(|_, _| {}));
+    let may_lose_archive = life.as_ref().is_some_and(|life| life.may_lose_archive);
     let chosen = death.lock().chosen.take().filter(|_| course.is_interrupted);
     let (machine, history) = chosen.unwrap_or_else(|| (machine.copy(), history.lock().clone()));
     let has_written = history.committed.frame > first_frame;
@@ -144,7 +152,7 @@ pub fn run(
     let is_power_cut = !one_in(rng, 3);
     log::info!("power cut: {is_power_cut}");
     let machine = if is_power_cut { machine.after_power_cut(rng) } else { machine };
-    Remains { machine, history, is_closed, has_written, backup }
+    Remains { machine, history, end, may_lose_archive, is_closed, has_written, backup }
 }
 
 struct Life<'l> {
@@ -155,6 +163,7 @@ struct Life<'l> {
     /// How seldom the client waits for its writes.
     sync_one_in: u32,
     max_undurable: u64,
+    may_lose_archive: bool,
     is_disk_limited: bool,
     backup: Option<(Machine, State)>,
 }
@@ -162,7 +171,7 @@ struct Life<'l> {
 impl Life<'_> {
     /// Returns whether the log must have got its closing frame.
     fn follow(&mut self, course: Course, death: &Mutex<Death>) -> bool {
-        let last_actions = self.rng.u32(1..=4);
+        let last_actions = pick(self.rng, &[1, 1, 2, 4]);
         for left in (0..course.actions).rev() {
             death.lock().is_near = left < last_actions && course.end == End::Actions;
             let action = self.process.machine.plan.action(self.rng);
@@ -173,6 +182,12 @@ impl Life<'_> {
             // The log takes some writes to notice that its disk is slow.
             End::Burst => (0..9).for_each(|_| _ = self.write(Change::Set) && self.sync()),
             End::Garbage => self.write_all(&[Change::ExceedSegment, Change::Shrink]),
+            End::Oversized => {
+                self.write_all(&[Change::DeleteAll, Change::WholeSegment]);
+                self.sync();
+                self.act(Action::Compact);
+                _ = self.write(Change::ExceedSegment) && self.write(Change::Shrink) && self.sync();
+            }
             End::Expiry => {
                 let mut changes =
                     [Change::FillSegment, Change::Set, Change::FillSegment, Change::ExpireNewest];
@@ -187,11 +202,17 @@ impl Life<'_> {
         self.inspect();
         death.lock().is_near = true;
         match course.end {
-            End::Start | End::Actions => {}
+            End::Start | End::Actions | End::Oversized => {}
             End::LongFrame => _ = self.write(Change::FillSegment) && self.sync(),
             End::Burst => {
                 for _ in 0..12 {
-                    self.write(Change::Set);
+                    let change = if one_in(self.rng, 8) {
+                        pick(self.rng, &[Change::Delete, Change::Flush])
+                    } else {
+                        Change::Set
+                    };
+                    self.write(change);
+                    self.read_recent();
                     thread::sleep(Duration::from_micros(self.rng.u64(300..1500)));
                 }
             }
@@ -231,6 +252,7 @@ impl Life<'_> {
         }
         if let Some(archiving) = &mut self.process.archiving {
             (0..pick(self.rng, &[0, 1, 8])).all(|_| archiving.step());
+            self.may_lose_archive |= self.has_disk_failed();
         }
         if one_in(self.rng, self.sync_one_in) {
             self.sync();
@@ -350,6 +372,10 @@ impl Life<'_> {
 
     fn outlive_keys(&mut self) {
         clock::pass_deadline();
+        if !one_in(self.rng, 4) {
+            // The background removes keys only once it trusts the clock.
+            [CLOCK_SETTLING_MS, 1001, 1001].into_iter().for_each(clock::pass);
+        }
         if one_in(self.rng, 4) {
             return;
         }

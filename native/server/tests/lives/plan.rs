@@ -26,6 +26,8 @@ pub enum Change {
     Delete,
     Transaction,
     FillSegment,
+    /// A value that nearly fills a new segment.
+    WholeSegment,
     ExceedSegment,
     /// Replaces the largest string with a small one, which leaves a segment of garbage.
     Shrink,

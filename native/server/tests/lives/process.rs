@@ -239,6 +239,10 @@ impl Process {
             texts.sort_unstable();
         }
         if key.kind == Kind::Fields {
+            // As in Redis, a hash can outlast its fields until the background removes them.
+            if texts.is_empty() {
+                return Ok(None);
+            }
             let mut command = words(&format!("HPEXPIRETIME {name} FIELDS {}", texts.len()));
             command.extend(texts.iter().map(|text| text[..ID_DIGITS].to_owned()));
             texts.extend(self.call(&command)?);
@@ -261,6 +265,9 @@ impl Process {
         let mut contents = Contents::new();
         for key in self.keys()? {
             let reading = self.read(key).map_err(|error| format!("{key:?}: {error}"))?;
+            if reading.is_none() && key.kind == Kind::Fields {
+                continue;
+            }
             let earlier = contents.insert(key, reading.expect("a listed key exists"));
             assert!(earlier.is_none(), "{key:?} is listed twice");
         }

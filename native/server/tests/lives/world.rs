@@ -6,6 +6,7 @@ use fastrand::Rng;
 use ferric_runtime::sim::probe::{mark, set_broken};
 
 use crate::checks::Checks;
+use crate::course::End;
 use crate::coverage::{Coverage, LogEnd};
 use crate::damage::{self, Unreadable};
 use crate::history::History;
@@ -108,7 +109,8 @@ impl World {
             let expected = state.contents();
             damage::check(checks.rng, &machine.copy(), settings, &expected, remains.is_closed);
         }
-        if one_in(checks.rng, 4) {
+        let has_expired = remains.end == End::Expiry;
+        if has_expired || one_in(checks.rng, 8) {
             checks.clock_behind(machine);
         }
         if one_in(checks.rng, 30) {
@@ -123,34 +125,40 @@ impl World {
             successors.push((Machine { archive: Arc::clone(&machine.archive), ..backup }, state));
         }
         if files::exists(&machine.disk, &files::path("STORE")) {
-            if machine.plan.has_archive && one_in(checks.rng, 3) {
+            if machine.plan.has_archive && !remains.may_lose_archive && one_in(checks.rng, 3) {
                 successors.push((checks.restore(), state.clone()));
             }
-            if one_in(checks.rng, 12) {
+            if one_in(checks.rng, if has_expired { 3 } else { 16 }) {
                 successors.push((checks.salvage(), state));
             }
         }
         if let Some((machine, state)) = self.rng.choice(successors)
             && one_in(&mut self.rng, 4)
         {
-            self.continue_with(&machine, state, settings);
+            self.continue_with(machine, state, settings);
+        } else if remains.may_lose_archive {
+            self.take_over_archive(settings);
         }
     }
 
     /// Replaces the store with a backup, a restore or a salvage, as an operator would.
-    fn continue_with(&mut self, machine: &Machine, state: State, settings: Settings) {
+    fn continue_with(&mut self, machine: Machine, state: State, settings: Settings) {
         log::info!("the store is replaced");
         mark("the store is replaced");
         self.history = History::starting_with(state);
-        self.machine = machine.copy();
-        if machine.plan.has_archive {
-            let settings = Settings { is_archived: true, ..settings };
-            let mut process = Process::start(machine, settings).expect("the replacement starts");
-            // `catch_up` checks the outcome.
-            process.archiving.iter().for_each(|it| it.archiver.take_over(Box::new(drop)));
-            archive::catch_up(&mut process);
-            self.machine = machine.copy();
-            process.discard();
+        self.machine = machine;
+        if self.machine.plan.has_archive {
+            self.take_over_archive(settings);
         }
+    }
+
+    fn take_over_archive(&mut self, settings: Settings) {
+        let settings = Settings { is_archived: true, ..settings };
+        let mut process = Process::start(&self.machine, settings).expect("the store starts");
+        // `catch_up` checks the outcome.
+        process.archiving.iter().for_each(|it| it.archiver.take_over(Box::new(drop)));
+        archive::catch_up(&mut process);
+        self.machine = self.machine.copy();
+        process.discard();
     }
 }

@@ -43,6 +43,10 @@ impl Writes<'_> {
                 let left = pick(self.rng, &[0, BLOCK, 2 * BLOCK]);
                 self.set_large(FILLING_KEY, free.saturating_sub(left + OVERHEAD_BYTES))
             }
+            Change::WholeSegment => {
+                let len = segment_bytes - 2 * BLOCK - OVERHEAD_BYTES;
+                Write::Set(FILLING_KEY, self.item(len as usize), None)
+            }
             Change::ExceedSegment => {
                 let len = self.rng.u64(segment_bytes - BLOCK..segment_bytes * 9 / 4);
                 self.set_large(EXCEEDING_KEY, len)
@@ -71,7 +75,9 @@ impl Writes<'_> {
             }
             Change::ExpireNewest => {
                 let values =
-                    self.state.values.iter().filter(|(key, _)| key.number < FILLING_KEY.number);
+                    self.state.values.iter().filter(|(key, _)| {
+                        key.number < FILLING_KEY.number && key.kind != Kind::Fields
+                    });
                 let (key, _) = values.max_by_key(|(_, value)| value.items.last().map(Item::id))?;
                 Write::Expire(*key, Some(next_deadline_ms()))
             }
@@ -144,7 +150,8 @@ impl Writes<'_> {
 
     fn expire(&mut self) -> Option<Write> {
         let key = self.existing(|_| true)?;
-        Some(if key.kind == Kind::Fields && !one_in(self.rng, 4) {
+        // The model could not tell for how long the deadline of such a key outlasts its fields.
+        Some(if key.kind == Kind::Fields {
             let index = self.rng.usize(..self.state.values[&key].items.len());
             Write::ExpireField(key, index, self.deadline())
         } else {

@@ -14,6 +14,7 @@ use super::state::{Parts, State};
 use crate::base::deferred_free::DeferredFree;
 use crate::base::io::Mapping;
 use crate::base::probe::broken;
+use crate::format::address::ALIGN;
 use crate::format::address::{Region, disk_record};
 use crate::format::error::OpenError;
 use crate::format::record::hint::{Hint, each_record};
@@ -71,6 +72,14 @@ pub(crate) fn rebuild(
     let mut from = if purpose == Purpose::Start { 0 } else { u64::MAX };
     while let Some(next) = rebuild.pass(from)? {
         from = next;
+    }
+    let log_next = inventory.log_next() << manifest.shift;
+    if (inventory.has_gaps() || inventory.log_limit() < log_next)
+        && !broken!("sequence numbers go back")
+    {
+        // Compaction may have removed the newest records, but an archive or a follower can still
+        // have them. No record's sequence is higher than its address in units of `ALIGN`.
+        rebuild.state.sequence = rebuild.state.sequence.max(chain.end.max(log_next) / ALIGN);
     }
     Ok(Rebuilt { state: rebuild.state, chain, last })
 }

@@ -179,7 +179,7 @@ impl Locked<'_, '_> {
                 let fresh =
                     Space::new(id, &core.log.deferred_free, &core.collections.objects().heap);
                 let old = std::mem::replace(space, fresh);
-                space.lsn = if broken!("reads do not wait for flushes") { 0 } else { address + 1 };
+                space.lsn = address + 1;
                 core.keyspace.spaces().uncounted.fetch_add(1, Ordering::Relaxed);
                 core.keyspace.spaces().emptied.lock().push((usize::from(*number), old));
             }
@@ -197,7 +197,8 @@ impl Locked<'_, '_> {
                 order.iter().filter_map(|&space| before[usize::from(space)].take()).collect();
             for (number, &space) in order.iter().enumerate() {
                 if usize::from(space) != number || arranging.plan.empties(space) {
-                    shard.spaces[number].lsn = address + 1;
+                    shard.spaces[number].lsn =
+                        if broken!("reads do not wait for flushes") { 0 } else { address + 1 };
                     shard.publish_space(number, &self.access.guard);
                 }
             }
