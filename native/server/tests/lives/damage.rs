@@ -2,15 +2,17 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use fastrand::Rng;
+use ferric_engine::Durability;
 use ferric_engine::io::Io;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::tools::Impact;
 use ferric_runtime::sim::probe::mark;
+use ferric_runtime::thread;
 use ferric_test_support::eventually;
 
-use crate::clock;
 use crate::files::{self, BLOCK};
 use crate::machine::Machine;
 use crate::model::{Contents, Key};
@@ -214,7 +216,8 @@ pub fn check(
 /// Once the scrub has found a bad block in the open segment, the next start does not depend on it.
 pub fn check_open_segment(copy: &Machine, settings: Settings) {
     log::info!("corruption in the open segment");
-    let settings = Settings { has_maintenance: true, ..settings };
+    // The log leaves the segment only when its background writes are synced too.
+    let settings = Settings { has_maintenance: true, durability: Durability::Quorum, ..settings };
     let mut process = Process::start(copy, settings).expect("a copy starts");
     for value in ["old", "new"] {
         process.ask(&format!("SET rotting {value}")).expect("a write");
@@ -228,10 +231,12 @@ pub fn check_open_segment(copy: &Machine, settings: Settings) {
     copy.disk.corrupt(&path, offset as u64, 1).expect("corrupted");
     let ticket = process.engine().scrub_now();
     eventually("the scrub ends", || process.engine().scrub_status().finished >= ticket);
-    [1001; 4].into_iter().for_each(clock::pass);
+    // Not skipped, because work that comes first may pause several times.
+    thread::sleep(Duration::from_secs(4));
     let image = copy.copy();
     // A later pass may have found the rewritten block intact.
-    let is_suspect = !process.engine().corruption().is_empty();
+    let findings = process.engine().corruption();
+    let is_suspect = findings.iter().any(|finding| finding.file == path);
     process.discard();
     // The failing disk does not keep the block that the store has rewritten from memory.
     if is_suspect && files::read(&image.disk, &path).get(offset) == Some(&bytes[offset]) {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use ferric_engine::io::sim::{Fault, Latency};
+use ferric_engine::origin::ARCHIVE_MARKER;
 use ferric_engine::{CLOCK_SETTLING_MS, Durability, Engine};
 use ferric_runtime::sim::{self, probe::mark};
 use ferric_runtime::sync::Mutex;
@@ -14,6 +15,7 @@ use ferric_test_support::Deadline;
 use crate::clock::{self, now_ms};
 use crate::course::{Course, End};
 use crate::coverage::LogEnd;
+use crate::files;
 use crate::history::History;
 use crate::machine::Machine;
 use crate::model::{Key, State};
@@ -22,13 +24,14 @@ use crate::process::{Process, outcome};
 use crate::writes::Writes;
 
 const UNLIMITED_BYTES: u64 = 1 << 40;
+const MARKER_BYTES: usize = 512;
 
 /// What a life leaves behind.
 pub struct Remains {
     pub machine: Machine,
     pub history: History,
     pub end: End,
-    /// The archiver has run on a failing disk, which may not have kept its proof of ownership.
+    /// The archiver has run on a failing or full disk, which may lack its proof of ownership.
     pub may_lose_archive: bool,
     /// The store was closed on a healthy disk.
     pub is_closed: bool,
@@ -252,7 +255,12 @@ impl Life<'_> {
         }
         if let Some(archiving) = &mut self.process.archiving {
             (0..pick(self.rng, &[0, 1, 8])).all(|_| archiving.step());
-            self.may_lose_archive |= self.has_disk_failed();
+            let lacks_marker = || {
+                let disk = self.process.machine.disk.snapshot();
+                files::read(&disk, &files::path(ARCHIVE_MARKER)).len() < MARKER_BYTES
+            };
+            self.may_lose_archive |=
+                self.has_disk_failed() || self.is_disk_limited && lacks_marker();
         }
         if one_in(self.rng, self.sync_one_in) {
             self.sync();
