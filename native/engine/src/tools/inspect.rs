@@ -214,7 +214,7 @@ impl Inspector {
         let Collector { records, fingerprint, damaged, mut summary, .. } = collector;
         summary.end = walked.frames.end;
         self.report.totals.frames += walked.count;
-        if walked.torn {
+        if walked.torn && !self.report.has_unknown_end {
             let name = segment.path.file_name().unwrap_or_default().to_string_lossy();
             let offset = walked.frames.end - start;
             self.report.note(format!(

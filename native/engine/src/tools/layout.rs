@@ -224,7 +224,13 @@ impl Layout {
                     let list = self.list.as_ref();
                     (extent.shortfalls(io, (&self.dir, self.shift), list)?, extent.log_end)
                 }
-                Recorded::Lost => (vec![Shortfall::of_lost_extent(&self.dir)], 0),
+                Recorded::Lost => {
+                    report.has_unknown_end = true;
+                    report.note(
+                        "without that list, it is unknown whether the newest writes are missing",
+                    );
+                    (vec![Shortfall::of_lost_extent(&self.dir)], 0)
+                }
                 Recorded::Unknown => {
                     report.note(UNKNOWN_EXTENT);
                     Default::default()

@@ -105,6 +105,8 @@ pub struct CheckReport {
     pub live_keys: Option<u64>,
     /// The store was closed, and nothing was written since.
     pub clean_close: bool,
+    /// It is a backup that has lost its list of files, so any part of its end may be missing.
+    pub has_unknown_end: bool,
     /// Why a start refuses the store; `None` if it opens, perhaps with damaged keys.
     pub refusal: Option<String>,
 }
@@ -210,6 +212,7 @@ impl SalvageReport {
     /// Whether the new store has everything that the old one had.
     pub fn is_complete(&self) -> bool {
         self.found.loss.ranges == 0
+            && !self.found.has_unknown_end
             && self.unreadable == 0
             && self.changed.is_empty()
             && self.lost_files.is_empty()

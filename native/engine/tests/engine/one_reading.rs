@@ -164,3 +164,18 @@ fn check_predicts_that_a_rebuild_refuses_a_corrupt_merged_segment() {
     assert!(report.expect("checked").refusal.is_some());
     assert!(Engine::open(options(&io)).is_err());
 }
+
+#[test]
+fn the_salvage_of_an_interrupted_copy_does_not_claim_to_be_complete() {
+    let _simulation = simulated();
+    let io = SimIo::new();
+    let engine = Engine::open(options(&io)).expect("open");
+    fill(&engine, 0..3);
+    back_up(&engine);
+    let segment = Path::new("/backup/segment-000000000000");
+    disk::replace(&io, segment, &disk::bytes(&io, segment)[..20_000]);
+    io.remove(Path::new("/backup/EXTENT")).expect("removed");
+    let mut settings = Settings::new(Arc::new(io));
+    let report = tools::salvage("/backup".as_ref(), "/saved".as_ref(), &mut settings);
+    assert!(!report.expect("salvaged").is_complete());
+}

@@ -118,6 +118,14 @@ pub(crate) fn recover(config: &Config, engine: &Engine) -> Result<Recovered, Str
     let path = acl.file().path().display();
     let is_missing = !acl.file().exists();
     let was_open = acl.is_wide_open();
+    if let (Ok(Some(text)), Ok(Some(copy))) = (acl.file().read_if_present(), stored_users(engine))
+        && ends_within_line(&text, &copy)
+    {
+        return Err(format!(
+            "{path} is cut short in its last line. Delete it to restore it from the store, or end \
+             that line if you have shortened it on purpose"
+        ));
+    }
     if is_missing || !acl.defines_default() {
         let failed = |why: String| {
             format!(
@@ -157,6 +165,14 @@ pub(crate) fn recover(config: &Config, engine: &Engine) -> Result<Recovered, Str
         }
     }
     Ok(recovered)
+}
+
+/// Whether `text` is `whole` up to the middle of a line. What is left of that line can be valid,
+/// and lock everyone out or lack a restriction.
+fn ends_within_line(text: &[u8], whole: &[u8]) -> bool {
+    let lost = whole.strip_prefix(text).and_then(|rest| rest.split(|byte| *byte == b'\n').next());
+    text.last().is_some_and(|last| *last != b'\n')
+        && lost.is_some_and(|lost| !lost.trim_ascii().is_empty())
 }
 
 /// The encoded catalog, if the store has one.

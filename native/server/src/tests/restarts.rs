@@ -263,3 +263,25 @@ fn a_rewritten_file_stays_private() {
     file.write(b"requirepass first").expect("written");
     assert_eq!(fs::metadata(file.path()).expect("it exists").permissions().mode() & 0o777, 0o400);
 }
+
+#[test]
+fn a_replaced_password_stays_replaced_after_a_start_without_its_variable() {
+    let mut fixture = Fixture::over(SimIo::new(), with_password("first"));
+    ok(&mut fixture, &["ACL SAVE", "CONFIG SET requirepass second", "CONFIG REWRITE"]);
+    let fixture = fixture.reopened(plain());
+    fixture.disk.remove(file(&fixture.disk, SETTINGS).path()).expect("removed");
+    assert_eq!(accepted(&fixture.reopened(with_password("first"))), ["second"]);
+}
+
+#[test]
+fn users_that_are_cut_within_a_line_do_not_replace_their_copy() {
+    let fixture = Fixture::over(disk_with(&[(USERS, "user default on >first\n")]), plain());
+    fixture.server.engine().close().expect("closed");
+    let disk = fixture.disk.snapshot();
+    file(&disk, USERS).write(b"user default on").expect("written");
+    let refusal = Server::open(Options::new("store", Arc::new(disk.clone())), plain()).err();
+    assert!(refusal.expect("refused").to_string().contains("cut short"));
+    let disk = disk.snapshot();
+    disk.remove(file(&disk, USERS).path()).expect("removed");
+    assert_eq!(accepted(&Fixture::over(disk, plain())), ["first"]);
+}

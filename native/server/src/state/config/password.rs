@@ -89,6 +89,9 @@ impl Config {
             let mut saved = self.saved.lock();
             saved.passwords = self.default_passwords();
             saved.password = Some(line);
+        } else if line.hashes == self.default_passwords() {
+            // The next start may have the replaced password again.
+            self.saved.lock().password = Some(line);
         }
         applies
     }
