@@ -34,7 +34,7 @@ impl Growth {
         self.is_dormant.store(is_dormant, Ordering::Relaxed);
     }
 
-    fn is_dormant(&self) -> bool {
+    pub(crate) fn is_dormant(&self) -> bool {
         self.is_dormant.load(Ordering::Relaxed)
     }
 

@@ -10,7 +10,7 @@ use super::report::{CheckReport, Impact};
 use crate::base::io::Io;
 use crate::base::probe::broken;
 use crate::format::error::{Corruption, OpenError};
-use crate::maintenance::recovery::validate;
+use crate::maintenance::recovery::{UNKNOWN_END, validate};
 
 pub(super) fn predict_start(io: &Arc<dyn Io>, dir: &Path, report: &mut CheckReport) {
     if broken!("check does not ask recovery") {
@@ -26,6 +26,7 @@ pub(super) fn predict_start(io: &Arc<dyn Io>, dir: &Path, report: &mut CheckRepo
     let has_loss =
         |report: &CheckReport| report.corruptions.iter().any(|it| it.impact != Impact::Harmless);
     if let Some(refusal) = refusal(false) {
+        report.has_unknown_end |= refusal.what == UNKNOWN_END;
         report.refusal = Some(refusal.to_string());
         if !has_loss(report) {
             report.corruptions.retain(|it| it.file != refusal.file);

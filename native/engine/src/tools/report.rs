@@ -105,7 +105,7 @@ pub struct CheckReport {
     pub live_keys: Option<u64>,
     /// The store was closed, and nothing was written since.
     pub clean_close: bool,
-    /// It is a backup that has lost its list of files, so any part of its end may be missing.
+    /// The store has lost its list of files, and any part of its end may be missing.
     pub has_unknown_end: bool,
     /// Why a start refuses the store; `None` if it opens, perhaps with damaged keys.
     pub refusal: Option<String>,

@@ -167,15 +167,26 @@ fn check_predicts_that_a_rebuild_refuses_a_corrupt_merged_segment() {
 
 #[test]
 fn the_salvage_of_an_interrupted_copy_does_not_claim_to_be_complete() {
+}
+
+#[test]
+fn an_interrupted_copy_is_refused_and_its_salvage_does_not_claim_to_be_complete() {
     let _simulation = simulated();
     let io = SimIo::new();
     let engine = Engine::open(options(&io)).expect("open");
     fill(&engine, 0..3);
     back_up(&engine);
-    let segment = Path::new("/backup/segment-000000000000");
-    disk::replace(&io, segment, &disk::bytes(&io, segment)[..20_000]);
-    io.remove(Path::new("/backup/EXTENT")).expect("removed");
-    let mut settings = Settings::new(Arc::new(io));
-    let report = tools::salvage("/backup".as_ref(), "/saved".as_ref(), &mut settings);
-    assert!(!report.expect("salvaged").is_complete());
+    // Between two frames, and within one.
+    let second = disk::frames(&io).into_iter().nth(1).expect("a frame").offset;
+    for dir in ["/store", "/backup"].map(Path::new) {
+        for len in [second, second + 10, second + 100, second + disk::BLOCK] {
+            let copy = io.snapshot();
+            let segment = dir.join("segment-000000000000");
+            disk::replace(&copy, &segment, &disk::bytes(&copy, &segment)[..len]);
+            copy.remove(&dir.join("EXTENT")).expect("removed");
+            assert!(Engine::open(Options { dir: dir.into(), ..options(&copy) }).is_err());
+            let report = tools::salvage(dir, "/saved".as_ref(), &mut Settings::new(Arc::new(copy)));
+            assert!(!report.expect("salvaged").is_complete());
+        }
+    }
 }

@@ -140,6 +140,11 @@ impl Appender {
 
     fn write_batch(&mut self) -> Result<()> {
         if let Some((file, start)) = self.current.as_ref().filter(|_| !self.batch.is_empty()) {
+            // Like an open store's, a short file stays twice as long as its frames.
+            let len = (2 * (self.end - start)).min((self.next_id << self.files.shift) - start);
+            if file.len()? < len {
+                file.allocate(len)?;
+            }
             file.write_all_at(&self.batch, self.end - start - self.batch.len() as u64)?;
             self.batch.clear();
         }

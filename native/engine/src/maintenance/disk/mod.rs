@@ -359,7 +359,10 @@ impl Disk {
     }
 
     fn files_to_hold(&self, budget: &Budget) -> u64 {
-        if self.holds_reserve && budget.measured.preallocates { budget.reserve_files() } else { 0 }
+        let holds = self.holds_reserve && budget.measured.preallocates;
+        let files = if holds { budget.reserve_files() } else { 0 };
+        // Its log is nearly all garbage, and one file lets that log continue.
+        if self.files.growth.is_dormant() { files.min(1) } else { files }
     }
 
     /// Adds the reserve files that are missing, as far as `kept` bytes stay free.

@@ -37,13 +37,11 @@ impl Worker {
         self.watch_rate();
         let log = &self.shared.core.log;
         let size = log.segments.size();
-        // A cluster node cannot begin a segment by itself, nor refuse a frame for lack of space.
-        let may = !log.is_shared()
-            && !budget.is_tight()
-            && self.shared.core.tuning.initial_file_bytes < size;
+        let may = !budget.is_tight() && self.shared.core.tuning.initial_file_bytes < size;
         let live_bytes = self.shrink.quiet_live_bytes.filter(|bytes| may && *bytes < size / 2);
         self.files.growth.set_dormant(live_bytes.is_some());
-        let Some(live_bytes) = live_bytes else { return false };
+        // A cluster node cannot begin a segment by itself, and only gives up reserve files.
+        let Some(live_bytes) = live_bytes.filter(|_| !log.is_shared()) else { return false };
         self.leave_wasteful_segment(live_bytes);
         true
     }

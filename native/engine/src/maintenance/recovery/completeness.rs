@@ -1,22 +1,44 @@
 //! Refuses a store that has less than its [extent](crate::log::extent) says.
 
-use super::inventory::Inventory;
+use super::frames::Headers;
+use super::inventory::{Inventory, SegmentFile};
 use crate::Lsn;
 use crate::base::io::{is_full, lacks_descriptors};
 use crate::format::error::OpenError;
+use crate::format::record::frame::BLOCK;
 use crate::format::record::manifest::Manifest;
 use crate::format::version::Format;
 use crate::log::Files;
 use crate::log::extent::{EXTENT_FILE, Extent, Recorded, Shortfall};
 use crate::store::options::Options;
 
-/// Verifies that no file is missing, and returns the address that the log must reach.
-pub(super) fn verify_files(files: &Files, options: &Options) -> Result<Lsn, OpenError> {
+/// Why a store is refused whose newest writes may be missing.
+pub(crate) const UNKNOWN_END: &str = "the store is incomplete: EXTENT is missing, and this file is \
+    cut short; copy it again, or run `ferricstore salvage`";
+
+/// What is known about the end of the log before it is read.
+#[derive(Clone, Copy)]
+pub(super) enum ExpectedEnd {
+    /// The frames reach this address.
+    AtLeast(Lsn),
+    /// The extent is missing. A file that is shorter than its segment still has space left.
+    WithinFile,
+}
+
+/// Verifies that no file is missing from a store of this format `version`.
+pub(super) fn verify_files(
+    files: &Files,
+    options: &Options,
+    version: u32,
+) -> Result<ExpectedEnd, OpenError> {
     let (io, dir) = (&*files.io, &*files.dir);
     let path = dir.join(EXTENT_FILE);
     let extent = match Extent::read(io, dir, files.log_id).map_err(OpenError::io("read", &path))? {
         Recorded::Known(extent) => extent,
-        Recorded::Unknown | Recorded::Invalid => return Ok(0),
+        Recorded::Unknown | Recorded::Invalid if version < Format::V6 as u32 => {
+            return Ok(ExpectedEnd::AtLeast(0));
+        }
+        Recorded::Unknown | Recorded::Invalid => return Ok(ExpectedEnd::WithinFile),
         Recorded::Lost => return Err(Shortfall::of_lost_extent(dir).into()),
     };
     let list = super::inventory::read_list_if_there(files)?;
@@ -25,18 +47,35 @@ pub(super) fn verify_files(files: &Files, options: &Options) -> Result<Lsn, Open
     // A cluster node keeps companion files elsewhere, and has verified them.
     match shortfalls.find(|it| !it.is_companion || options.replication.is_none()) {
         Some(shortfall) => Err(shortfall.into()),
-        None => Ok(extent.log_end),
+        None => Ok(ExpectedEnd::AtLeast(extent.log_end)),
     }
 }
 
-/// Verifies that the frames, which end at `end`, reach the address `expected`.
-pub(super) fn verify_end(inventory: &Inventory, end: Lsn, expected: Lsn) -> Result<(), OpenError> {
-    match inventory.log.last() {
-        Some(last) if end < expected => {
+/// Verifies that no frames are missing after `end`.
+pub(super) fn verify_end(
+    inventory: &Inventory,
+    end: Lsn,
+    expected: ExpectedEnd,
+) -> Result<(), OpenError> {
+    match (inventory.log.last(), expected) {
+        (Some(last), ExpectedEnd::AtLeast(expected)) if end < expected => {
             Err(last.corrupt(end, "the backup is incomplete: its last frames are missing"))
+        }
+        (Some(last), ExpectedEnd::WithinFile) if is_cut_short(last, end)? => {
+            Err(last.corrupt(end, UNKNOWN_END))
         }
         _ => Ok(()),
     }
+}
+
+/// Whether a short file ends with or within its frames, of which the intact ones stop at `end`.
+fn is_cut_short(last: &SegmentFile, end: Lsn) -> Result<bool, OpenError> {
+    let file_end = last.start + last.len;
+    if last.is_sealed || file_end == last.limit || end > last.limit {
+        return Ok(false);
+    }
+    let next = Headers::of(last).at(end)?;
+    Ok(next.map_or(end + BLOCK, |frame| frame.end()) > file_end)
 }
 
 /// Replaces the extent with that of an open store, whose files are about to change.

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::chain::Chain;
-use super::inventory::Inventory;
+use super::inventory::{Inventory, SegmentFile};
 use crate::Lsn;
 use crate::base::io::File;
 use crate::format::error::OpenError;
@@ -29,6 +29,15 @@ pub(super) struct Headers {
 }
 
 impl Headers {
+    pub(super) fn of(segment: &SegmentFile) -> Headers {
+        Headers {
+            file: Arc::clone(&segment.file),
+            path: segment.path.clone(),
+            log_id: segment.header.log_id,
+            start: segment.start,
+        }
+    }
+
     /// The frame at an address; `None` if none begins there.
     pub(super) fn at(&self, address: Lsn) -> Result<Option<Frame>, OpenError> {
         let mut header = [0; HEADER as usize];
@@ -56,7 +65,7 @@ pub(super) fn shared_end(inventory: &Inventory, chain: &Chain) -> Result<SharedE
     // There is no term before the first frame, even if a checkpoint of the empty store has one.
     let before = (last, if last == 0 { 0 } else { term.number });
     let mut known = LogEnd { before, ..LogEnd::default() };
-    let (log_id, end) = (chain.log_id, chain.end);
+    let end = chain.end;
     let (mut limit, mut uncommitted) = (end, UncommittedFrames::default());
     let log_next = inventory.log_next();
     let mut committed = chain.committed;
@@ -64,12 +73,7 @@ pub(super) fn shared_end(inventory: &Inventory, chain: &Chain) -> Result<SharedE
         // Except for the log's first segment, one is listed only once its first frame is committed.
         // A snapshot that ended before that frame would contradict the list that it contains.
         let is_listed = segment.number < log_next && segment.header.previous_end != 0;
-        let headers = Headers {
-            file: Arc::clone(&segment.file),
-            path: segment.path.clone(),
-            log_id,
-            start: segment.start,
-        };
+        let headers = Headers::of(segment);
         let (mut frames, mut address) = (Vec::new(), segment.start + BLOCK);
         let mut marks = Vec::new();
         let mut first = None;

@@ -45,6 +45,7 @@ use crate::maintenance::checkpoint::Checkpointer;
 use crate::maintenance::maintain::Start;
 use crate::store::core::{Core, KeySpaces};
 use crate::store::options::Options;
+pub(crate) use completeness::UNKNOWN_END;
 use directory::open_manifest;
 use frames::SharedEnd;
 use inventory::Inventory;
@@ -90,7 +91,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     if broken!("a refused start removes files") {
         files.remove_leftovers().map_err(OpenError::io("clean up in", &files.dir))?;
     }
-    let expected_end = completeness::verify_files(&files, options)?;
+    let expected_end = completeness::verify_files(&files, options, version)?;
     if let Some(number) = options.last_frame {
         truncate::truncate_after(&files, number)?;
     }

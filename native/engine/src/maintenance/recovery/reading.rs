@@ -10,7 +10,6 @@ use super::older_stores::{self, CheckpointRange};
 use super::replay::{self, Context};
 use super::state::State;
 use super::{completeness, rebuild};
-use crate::Lsn;
 use crate::base::deferred_free::{DeferredFree, DeferredFreeQueue, deferred_free_channel};
 use crate::base::io::Mapping;
 use crate::base::probe::{broken, mark};
@@ -43,7 +42,7 @@ impl Found {
     /// Reads a store whose frames must reach `expected_end`.
     pub(super) fn read(
         source: Source<'_>,
-        expected_end: Lsn,
+        expected_end: completeness::ExpectedEnd,
         is_backup: bool,
     ) -> Result<Found, OpenError> {
         let mut inventory = Inventory::take(source.files)?;

@@ -36,9 +36,9 @@ pub(crate) fn validate(io: &Arc<dyn Io>, dir: &Path, rebuilds: bool) -> Result<V
 }
 
 fn read(options: &Options, purpose: Purpose) -> Result<u64, OpenError> {
-    let Some((manifest, _)) = directory::find_manifest(options)? else { return Ok(0) };
+    let Some((manifest, version)) = directory::find_manifest(options)? else { return Ok(0) };
     let files = directory::files(options, &manifest);
-    let expected_end = completeness::verify_files(&files, options)?;
+    let expected_end = completeness::verify_files(&files, options, version)?;
     let source = Source { files: &files, options, manifest: &manifest, purpose };
     Ok(Found::read(source, expected_end, false)?.index.used.id)
 }
