@@ -143,6 +143,11 @@ impl Files {
         self.open.with_descriptor(|io| io.list(&self.dir))
     }
 
+    /// Waits until no write of a killed process can still change the log.
+    pub(crate) fn await_writes(&self) -> Result<()> {
+        self.io.await_writes(&self.dir, PREFIX)
+    }
+
     /// Lists the directory.
     pub(crate) fn listing(&self) -> Result<Listing> {
         let mut listing = Listing::default();

@@ -141,6 +141,28 @@ fn deleting_the_lock_file_lets_no_second_store_in() {
 }
 
 #[test]
+fn a_start_waits_for_the_writes_that_a_killed_process_has_left_in_flight() {
+    let log = ferric_test_support::CapturedLog::start();
+    let dir = TempDir::new();
+    let engine = Engine::open(on_real_disk(&dir)).expect("open");
+    put(&engine, b"key", b"value").expect("written");
+    engine.close().expect("closed");
+    let entries = std::fs::read_dir(dir.path().join("store")).expect("listed");
+    let paths = entries.map(|entry| entry.expect("an entry").path());
+    let segment = paths.filter(|path| path.to_string_lossy().contains("/segment-")).max();
+    let in_flight = std::fs::File::open(segment.expect("a segment")).expect("opened");
+    in_flight.lock_shared().expect("locked");
+
+    let options = on_real_disk(&dir);
+    let start = ferric_runtime::thread::spawn(move || Engine::open(options));
+    let is_waiting = || !log.lines_with("an earlier process's writes").is_empty();
+    ferric_test_support::eventually("the start waits", is_waiting);
+    assert!(!start.is_finished());
+    drop(in_flight);
+    start.join().expect("no panic").expect("open").close().expect("closed");
+}
+
+#[test]
 fn an_open_store_refuses_writes_once_its_files_are_deleted_or_replaced() {
     let copy_back = |store: &Path| {
         for entry in std::fs::read_dir(store).expect("listed") {

@@ -155,6 +155,12 @@ pub trait Io: Send + Sync + 'static {
     /// The system refuses a resource: a thread, descriptors, memory.
     fn reader(&self, depth: usize) -> Result<Box<dyn BatchReader>>;
 
+    /// Waits for the writes that a killed process has left in flight, to those files of `dir` whose
+    /// names begin with `prefix`.
+    fn await_writes(&self, _dir: &Path, _prefix: &str) -> Result<()> {
+        Ok(())
+    }
+
     /// A queue for durable writes that overlap, if the back end has one.
     fn write_queue(&self) -> Option<Box<dyn WriteQueue>> {
         None

@@ -147,6 +147,30 @@ impl Io for PosixIo {
         }
     }
 
+    fn await_writes(&self, dir: &Path, prefix: &str) -> Result<()> {
+        for path in self.list(dir)? {
+            if !path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(prefix)) {
+                continue;
+            }
+            // Whoever reads the file reports that it cannot be opened.
+            let Ok(file) = fs::File::open(&path) else { continue };
+            match file.try_lock() {
+                Ok(()) => {}
+                // No write is asynchronous where locks fail.
+                Err(fs::TryLockError::Error(_)) => continue,
+                Err(fs::TryLockError::WouldBlock) => {
+                    let path = path.display();
+                    ::log::warn!(
+                        "waiting for the disk to finish an earlier process's writes to {path}"
+                    );
+                    file.lock()?;
+                }
+            }
+            file.unlock()?;
+        }
+        Ok(())
+    }
+
     fn free_space(&self, dir: &Path) -> Result<u64> {
         self.volume(dir).map(|volume| volume.free)
     }

@@ -23,6 +23,7 @@ use super::{
 
 mod file_system;
 mod flight;
+mod in_flight;
 mod memory;
 mod reader;
 mod registered;
@@ -30,6 +31,7 @@ mod ring;
 mod unsynced;
 mod writes;
 
+use in_flight::InFlight;
 use reader::UringReader;
 use ring::Ring;
 use unsynced::{FileId, Unsynced};
@@ -80,7 +82,8 @@ impl UringIo {
         };
         let trusts_dsync =
             mode != OpenMode::Read && file_system::honours_dsync(posix.as_std(), id.device);
-        Ok(UringFile { posix, direct, id, shared, trusts_dsync, dsync: AtomicBool::new(true) })
+        let (dsync, in_flight) = (AtomicBool::new(true), InFlight::default());
+        Ok(UringFile { posix, direct, id, shared, trusts_dsync, dsync, in_flight })
     }
 }
 
@@ -139,6 +142,10 @@ impl Io for UringIo {
 
     fn lock(&self, path: &Path) -> Result<Box<dyn LockGuard>> {
         PosixIo.lock(path)
+    }
+
+    fn await_writes(&self, dir: &Path, prefix: &str) -> Result<()> {
+        PosixIo.await_writes(dir, prefix)
     }
 
     fn free_space(&self, dir: &Path) -> Result<u64> {
@@ -200,6 +207,8 @@ struct UringFile {
     trusts_dsync: bool,
     /// False once the file system has refused RWF_DSYNC or a direct write.
     dsync: AtomicBool,
+    /// The writes through `direct`. Buffered ones end with their process.
+    in_flight: InFlight,
 }
 
 impl UringFile {
@@ -243,7 +252,7 @@ impl UringFile {
         let file = self.writer_for(buf, offset);
         let result = match how {
             _ if !self.trusts_dsync => None,
-            Submission::Queued => self.shared.ring.write(file, buf, offset, libc::RWF_DSYNC),
+            Submission::Queued => self.write_on_ring(file, buf, offset),
             // A sandbox may allow io_uring and refuse this call.
             Submission::Inline => Some(write_dsync(file, buf, offset)).filter(|result| {
                 let errno = result.as_ref().err().and_then(Error::raw_os_error);
@@ -264,6 +273,19 @@ impl UringFile {
             Err(_) => self.mark_unsynced(),
         }
         Some(result)
+    }
+
+    /// One write with RWF_DSYNC through the shared ring; `None` if that is unavailable.
+    fn write_on_ring(&self, file: &fs::File, buf: &[u8], offset: u64) -> Option<Result<usize>> {
+        let is_direct = !std::ptr::eq(file, self.posix.as_std());
+        if is_direct && !self.in_flight.begin(file) {
+            return None;
+        }
+        let result = self.shared.ring.write(file, buf, offset, libc::RWF_DSYNC);
+        if is_direct {
+            self.in_flight.end(file);
+        }
+        result
     }
 
     /// The direct file for an aligned write, else the buffered one.

@@ -85,6 +85,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     let stored_format = format.max(Format::of_version(version));
     options.codec.opening(manifest.hash_seed);
     let files = directory::files(options, &manifest);
+    files.await_writes().map_err(OpenError::io("wait for earlier writes in", &files.dir))?;
     // Checked now, because the segments may take all descriptors.
     let is_backup = is_unopened_backup(&*files.io, &files.dir);
     let is_backup = is_backup.map_err(OpenError::io("read", &files.dir))?;

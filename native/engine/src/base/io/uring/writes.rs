@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use io_uring::{IoUring, opcode, types};
 
-use super::UringFile;
 use super::ring::MAX_TRANSFER;
+use super::{InFlight, UringFile};
 use crate::base::io::{File, MAX_QUEUED_WRITES, QueuedWrite, Submission, WriteQueue};
 
 pub(super) struct UringWrites {
@@ -34,6 +34,18 @@ fn direct_descriptor(file: &dyn File) -> Option<RawFd> {
         && file.dsync.load(Ordering::Relaxed)
         && !file.shared.unsynced.contains(file.id);
     file.direct.get()?.as_ref().filter(|_| is_enough).map(AsRawFd::as_raw_fd)
+}
+
+/// The direct file of a write, and the count of its writes.
+fn in_flight(write: &QueuedWrite) -> Option<(&InFlight, &std::fs::File)> {
+    let file = uring_file(&*write.file)?;
+    Some((&file.in_flight, file.direct.get()?.as_ref()?))
+}
+
+fn end_flight(write: &QueuedWrite) {
+    if let Some((count, file)) = in_flight(write) {
+        count.end(file);
+    }
 }
 
 fn write_now(write: &QueuedWrite, skipped: usize) -> Result<()> {
@@ -68,6 +80,9 @@ impl UringWrites {
         let Some(descriptor) = direct_descriptor(&*write.file).filter(|_| has_room) else {
             return Some(write);
         };
+        if !in_flight(&write).is_some_and(|(count, file)| count.begin(file)) {
+            return Some(write);
+        }
         let len = write.bytes().len().min(MAX_TRANSFER) as u32;
         let entry = opcode::Write::new(types::Fd(descriptor), write.bytes().as_ptr(), len)
             .offset(write.offset)
@@ -82,6 +97,7 @@ impl UringWrites {
         drop(self.ring.submit());
         self.is_retired = !is_queued || !self.ring.submission().is_empty();
         if self.is_retired {
+            end_flight(&write);
             return Some(write);
         }
         self.running.push(write);
@@ -92,6 +108,7 @@ impl UringWrites {
         let completion = self.ring.completion().next()?;
         let at = self.running.iter().position(|write| write.tag == completion.user_data())?;
         let write = self.running.swap_remove(at);
+        end_flight(&write);
         Some((write.tag, conclude(&write, completion.result())))
     }
 
@@ -170,12 +187,15 @@ mod tests {
 
         (0..3).for_each(|number| queue.submit(block(&file, number)));
         assert_eq!(queue.running.len(), if is_direct { 3 } else { 0 });
+        let is_locked = || std::fs::File::open(dir.path().join("f")).unwrap().try_lock().is_err();
+        assert_eq!(is_locked(), is_direct);
         queue.is_retired = true;
         queue.submit(block(&file, 3));
         let finished = std::iter::from_fn(|| queue.complete(None));
         let mut tags: Vec<u64> = finished.map(|(tag, it)| it.map(|()| tag).unwrap()).collect();
         tags.sort_unstable();
         assert_eq!(tags, [0, 1, 2, 3]);
+        assert!(!is_locked());
 
         conclude(&block(&file, 4), -libc::ECANCELED).unwrap();
         conclude(&block(&file, 5), 512).unwrap();
