@@ -189,8 +189,9 @@ impl Members {
         }
         let narrowed = self.0.change(|layout, _| {
             let table = table_mut(layout)?;
-            table.fit();
+            let capacity = table.entries.capacity();
             change(table);
+            table.fit(capacity);
             is_narrow(table).then(|| std::mem::take(table))
         });
         if let Some(table) = narrowed {

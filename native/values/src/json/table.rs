@@ -98,13 +98,12 @@ impl MemberTable {
             + self.name_bytes
     }
 
-    /// Makes room for one more member, and gives up much more than that.
-    pub(super) fn fit(&mut self) {
+    /// Gives up most of the spare room after a change, before which it had `old_capacity`.
+    pub(super) fn fit(&mut self, old_capacity: usize) {
         let MemberTable { entries, places, .. } = self;
-        let capacity = fitting_capacity(entries.capacity(), entries.len() + 1);
+        let capacity = fitting_capacity(old_capacity, entries.len());
         if capacity != entries.capacity() {
             entries.shrink_to(capacity);
-            entries.reserve_exact(capacity - entries.len());
             places.shrink_to(capacity, |&place| hash(&entries[place as usize].0));
         }
     }
