@@ -98,9 +98,10 @@ impl Log {
     /// Records that the local disk has everything before `mark`.
     pub(super) fn written_here(&self, mark: Mark, now_ms: u64) {
         let Some(replication) = &self.replication else {
+            let mut pending = self.pending.lock();
             self.set_durable(mark);
-            let sealed = self.pending.lock().take_sealed(mark.position);
-            sealed.into_iter().for_each(|number| self.notify_sealed(number));
+            pending.take_sealed(mark.position).into_iter().for_each(|it| self.notify_sealed(it));
+            drop(pending);
             return self.notify_durable(mark.position, now_ms);
         };
         replication.written(mark.number - 1, mark.term.number);
@@ -189,6 +190,11 @@ impl Log {
     /// Whether a full segment waits for a later frame before it is sealed.
     pub(crate) fn awaits_frame_after(&self, number: u64) -> bool {
         self.pending.lock().full.iter().any(|(full, _)| *full == number)
+    }
+
+    /// Returns once a single server has reported every full segment below its durable position.
+    pub(crate) fn await_sealed_reports(&self) {
+        drop(self.pending.lock());
     }
 
     fn notify_sealed(&self, number: u64) {

@@ -431,6 +431,11 @@ impl Worker {
         let merges = if self.manual.is_none() { std::mem::take(&mut state.merges) } else { vec![] };
         let ending = state.log_ended;
         drop(state);
+        if !requests.is_empty() || !merges.is_empty() {
+            // A request covers all that its caller has seen as durable.
+            self.shared.core.log.await_sealed_reports();
+            self.unsealed.append(&mut self.shared.state.lock().sealed);
+        }
         Round { requests, merges, position: self.shared.core.log.position(), ending }
     }
 
