@@ -97,6 +97,10 @@ impl Paced {
         let frames_end = segments.state(number)?.summary?.end - segments.start(number);
         let guard = crossbeam_epoch::pin();
         let memory = segments.whole_memory(number, &guard).filter(|_| offset >= BLOCK)?;
+        // A mapping cannot report a bad sector as an error, and its file is cached anyway.
+        if memory.mapped().is_some() {
+            return None;
+        }
         // SAFETY: the segment is sealed, and no page of it is given back while `guard` lives.
         let frames = unsafe { memory.bytes() }.get(offset as usize..frames_end as usize)?;
         buf.copy_from_slice(frames.get(..buf.len())?);

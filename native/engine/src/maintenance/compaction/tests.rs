@@ -107,6 +107,15 @@ impl Store {
         }
     }
 
+    /// Corrupts or repairs a byte of the first segment, which is then read from its file.
+    fn corrupt_first(&self, offset: u64) {
+        self.io.corrupt(&self.compactor.files.path_of(0), offset, 1).expect("corrupt");
+        let log = &self.core.log;
+        let mapping = log.segments.file(0).expect("a file").map(log.segments.size());
+        let memory = crate::log::Memory::Mapped(mapping.expect("mapped"));
+        log.segments.replace(0, Some(memory), &log.deferred_free);
+    }
+
     fn round(&mut self, effort: Effort) -> Result<bool, CompactionError> {
         let (copy, costly) = ((u64::MAX, u64::MAX), &Default::default());
         match self.compactor.plan(&Goal { effort, copy, only: None, costly }) {

@@ -11,16 +11,30 @@ fn corrupt_segment_is_skipped() {
     store.put(b"b", &[2; 30_000]);
     store.delete(0, b"dead");
     store.seal();
-    let path = store.compactor.files.path_of(0);
-    store.io.corrupt(&path, 4096 + 64 + 200, 1).expect("corrupt");
+    store.corrupt_first(4096 + 64 + 200);
     let error = store.round(Effort::Everything).expect_err("damage");
     assert!(error.to_string().contains("segment-000000000000"), "{error}");
     assert!(store.compactor.retired().is_empty(), "no input goes when one cannot be read");
     while store.round(Effort::Everything).expect("the others") {}
     store.publish();
-    store.io.corrupt(&path, 4096 + 64 + 200, 1).expect("repair");
+    store.corrupt_first(4096 + 64 + 200);
     assert_eq!(store.truth(true), store.model, "the tombstone has stayed");
     assert_eq!(store.shown(), store.model);
+}
+
+#[test]
+fn a_corrupt_file_is_compacted_from_its_copy_in_memory() {
+    let mut store = Store::new();
+    store.put(b"a", &[1; 30_000]);
+    store.put(b"dead", &[1; 2_000]);
+    store.seal();
+    store.delete(0, b"dead");
+    store.seal();
+    store.io.corrupt(&store.compactor.files.path_of(0), 4096 + 64 + 200, 1).expect("corrupt");
+    while store.round(Effort::Everything).expect("a round") {}
+    assert!(store.compactor.retired().contains(&0));
+    store.publish();
+    store.check();
 }
 
 #[test]

@@ -30,11 +30,6 @@ impl Store {
             self.bytes_read() - before
         })
     }
-
-    fn corrupt_first(&self, offset: u64) {
-        let path = self.compactor.files.path_of(0);
-        self.io.corrupt(&path, offset, 1).expect("corrupt");
-    }
 }
 
 #[test]
