@@ -672,7 +672,10 @@ impl World {
                 .map_err(|error| error.to_string())?
         };
         let engine = Engine::open(options(&io.snapshot(), &clock)).map_err(|it| it.to_string())?;
-        assert_eq!(engine.committed().frame, restored.frame + 1);
+        // A start writes an empty frame if the last segment is full.
+        let own_frames = engine.stats().groups;
+        assert!(own_frames <= 1);
+        assert_eq!(engine.committed().frame, restored.frame + 1 + own_frames);
         Ok((restored, read_state(&engine)))
     }
 

@@ -340,8 +340,10 @@ fn a_frame_whose_number_goes_back_is_not_written() {
     let engine = open(&io);
     put(&engine, "a", Some("first"));
     checkpoint(&engine);
+    put(&engine, "b", Some("second"));
+    checkpoint(&engine);
     engine.with_committer(|committer| committer.number -= 1);
     let failure = engine.close().expect_err("no closing frame").to_string();
-    assert!(failure.contains("an invariant is violated: frame 1 at"), "{failure}");
+    assert!(failure.contains("an invariant is violated: frame 2 at"), "{failure}");
     assert_eq!(get(&open(&io), "a").as_deref(), Some("first"));
 }

@@ -1,6 +1,6 @@
 //! Backups, snapshots, tools, and copies of the data directory.
 
-use ferric_engine::history::Snapshot;
+use ferric_engine::history::{Appender, Snapshot};
 use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::origin::TIER_MARKER;
 use ferric_engine::{BackupDone, BackupSummary, ReadOnlyStore, Verifier, tools};
@@ -34,7 +34,10 @@ fn open_snapshot(snapshot: &Snapshot) -> Arc<Engine> {
         file.read_corrupt(&mut bytes, 0).expect("read");
         write_file(file.name(), &bytes);
     }
-    write_file("STORE", &snapshot.manifest);
+    let Snapshot { manifest, position, previous_end, .. } = snapshot;
+    let io = Arc::new(other.io.clone());
+    let log = Appender::open(io, Path::new("/store"), manifest, *position, *previous_end);
+    write_file("STORE", &log.expect("a log").manifest());
     open_plain(&other, "/store")
 }
 
