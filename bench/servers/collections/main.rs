@@ -106,8 +106,13 @@ fn run() -> Result<(), Failure> {
     ));
     let heading = ["workload", "per second", "ratio", "p99 ms", "CPU µs", "bytes written"];
     report.table(&heading, &workloads);
-    let heading =
-        ["type", "loaded per second", "peak memory, × budget", "first command after restart"];
+    let heading = [
+        "type",
+        "loaded per second",
+        "CPU µs per element",
+        "peak memory, × budget",
+        "first command after restart",
+    ];
     report.table(&heading, &totals);
     Ok(report.publish(options.text("out"))?)
 }
@@ -133,15 +138,18 @@ fn compare(
     rows: &mut Vec<Vec<String>>,
 ) -> Result<Vec<String>, Failure> {
     let (mut samplers, mut load_rates) = (Vec::new(), Vec::new());
+    let mut load_costs = Vec::new();
     servers.iter().try_for_each(Contender::pause)?;
     for server in &servers {
         samplers.push((Resident::of(server.pid())?.anonymous, Sampler::start(server.pid())));
+        let cpu = machine::cpu_seconds(server.pid())?;
         let began = Instant::now();
         server.resume();
         collections.load(server.port())?;
         server.pause()?;
         let count = collections.keys * collections.elements;
         load_rates.push(short(count as f64 / began.elapsed().as_secs_f64()));
+        load_costs.push(short((machine::cpu_seconds(server.pid())? - cpu) * 1e6 / count as f64));
     }
     let uniform = Picks::new(collections.elements, Distribution::Uniform);
     let zipf = Picks::new(collections.elements, Distribution::Zipf(0.99));
@@ -181,7 +189,13 @@ fn compare(
     let once = Clients { connections: 1, pipeline: 1, time: Duration::ZERO };
     collections.run(ours.port(), (Operation::Read, &uniform), once, 0)?;
     let first = format!("{:.0} ms", began.elapsed().as_secs_f64() * 1000.0);
-    Ok(vec![collections.kind.name().into(), load_rates.join(" / "), peaks.join(" / "), first])
+    Ok(vec![
+        collections.kind.name().into(),
+        load_rates.join(" / "),
+        load_costs.join(" / "),
+        peaks.join(" / "),
+        first,
+    ])
 }
 
 /// Runs a workload on both servers in turn. The first run only warms them up.
