@@ -62,6 +62,10 @@ pub trait Object: Send + Sync + Any {
     /// removes that.
     fn set_whole_copy(&mut self, _copy: Option<Box<dyn Object>>) {}
 
+    /// Shows a root the pages, with their numbers, of the write-back that it has just applied. What
+    /// it remembers of them may spare it reads, and changes neither its image nor its size.
+    fn note_written_pages(&mut self, _pages: &[(u64, Vec<u8>)]) {}
+
     /// Whether commands search it for the elements that they name, so that [`Object::prefetch`]
     /// does something.
     fn is_searched(&self) -> bool {

@@ -113,6 +113,8 @@ pub struct WriteBackRequest<'r> {
     pub family: u64,
     /// Their target length in bytes.
     pub len: usize,
+    /// A page that holds only changes may exceed that length up to this one.
+    pub max_patch_len: usize,
     /// A step that would read or write more bytes fails with [`PageError::Long`].
     pub max_bytes: usize,
     /// A random number that chooses the part of the value, in place of the densest.
@@ -131,7 +133,7 @@ pub struct WriteBack {
     pub delta: Vec<u8>,
     /// The numbers of the pages that the root no longer names afterwards.
     pub replaced: Vec<u64>,
-    /// Their total length.
+    /// Their total length, and that of pages that it probably no longer names.
     pub replaced_bytes: u64,
 }
 

@@ -173,6 +173,10 @@ impl Object for Root {
         self.whole = copy.and_then(Whole::of).map(Arc::new);
     }
 
+    fn note_written_pages(&mut self, pages: &[(u64, Vec<u8>)]) {
+        pages.iter().for_each(|(number, page)| self.map.note_page(*number, page));
+    }
+
     fn is_searched(&self) -> bool {
         self.whole.is_some()
     }

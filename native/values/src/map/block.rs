@@ -2,10 +2,11 @@
 
 use std::ops::{Add, Range, Sub};
 
-use ferric_engine::Malformed;
+use ferric_engine::{Malformed, prefetch_all};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::changes::{Change, Changes, Item};
+use super::changes::{Changes, Item};
+use super::filter::Filter;
 
 /// The limits that the bits of a [`Mark`] set.
 pub(super) const MAX_LEAVES: usize = 64;
@@ -14,6 +15,8 @@ pub(super) const MAX_PATCH_ITEMS: usize = 1024;
 
 /// Typical bytes of a leaf or patch in an image, without the key.
 const IMAGE_BYTES: usize = 12;
+/// Enough for the first keys of a full block, unless they have long common prefixes.
+const MAX_PREFETCHED_KEY_BYTES: usize = 512;
 
 /// A page and its length. The length is 0 if there is no page.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -30,11 +33,20 @@ pub(super) struct Leaf {
     pub len: u32,
     /// The entries in its page and patches that later changes have replaced or removed.
     pub stale: u32,
-    /// Where its first key ends in [`Block::keys`].
-    key_end: u32,
+    /// The keys in its page.
+    pub filter: Filter,
 }
 
 impl Leaf {
+    fn new(page: PageRef, len: u32) -> Leaf {
+        Leaf { page, len, stale: 0, filter: Filter::UNKNOWN }
+    }
+
+    /// Its page, if that may have this key.
+    pub(super) fn page_for(&self, key: &[u8]) -> Option<PageRef> {
+        (self.page.bytes > 0 && self.filter.may_contain(key)).then_some(self.page)
+    }
+
     /// About how many bytes a rewrite would free, if its entries are of similar length.
     pub(super) fn stale_bytes(&self) -> u64 {
         match u64::from(self.stale) {
@@ -115,8 +127,9 @@ pub(super) type Run<'k> = (Range<usize>, Vec<LeafSpec<'k>>);
 pub(super) struct Block {
     /// At least one.
     pub leaves: Vec<Leaf>,
-    /// The leaves' first keys, one after another.
+    /// The leaves' first keys, one after another, and where each ends.
     keys: Vec<u8>,
+    key_ends: Vec<u32>,
     /// The oldest first.
     pub patches: Vec<PageRef>,
     /// Sorted.
@@ -126,8 +139,8 @@ pub(super) struct Block {
 
 impl Block {
     pub(super) fn empty() -> Block {
-        let leaf = Leaf { page: PageRef::default(), len: 0, stale: 0, key_end: 0 };
-        Block { leaves: vec![leaf], ..Block::default() }
+        let leaf = Leaf::new(PageRef::default(), 0);
+        Block { leaves: vec![leaf], key_ends: vec![0], ..Block::default() }
     }
 
     /// A block without patches and changes.
@@ -141,18 +154,19 @@ impl Block {
         }
         let mut keys = Vec::with_capacity(specs.iter().map(|spec| spec.first_key.len()).sum());
         let mut leaves = Vec::with_capacity(specs.len());
+        let mut key_ends = Vec::with_capacity(specs.len());
         for &LeafSpec { first_key, page, len } in specs {
             keys.extend_from_slice(first_key);
-            let key_end = u32::try_from(keys.len()).map_err(|_| Malformed)?;
-            leaves.push(Leaf { page, len, stale: 0, key_end });
+            key_ends.push(u32::try_from(keys.len()).map_err(|_| Malformed)?);
+            leaves.push(Leaf::new(page, len));
         }
-        Ok(Block { leaves, keys, ..Block::default() })
+        Ok(Block { leaves, keys, key_ends, ..Block::default() })
     }
 
     #[inline]
     pub(super) fn first_key(&self, leaf: usize) -> &[u8] {
-        let start = leaf.checked_sub(1).map_or(0, |previous| self.leaves[previous].key_end);
-        &self.keys[start as usize..self.leaves[leaf].key_end as usize]
+        let start = leaf.checked_sub(1).map_or(0, |previous| self.key_ends[previous]);
+        &self.keys[start as usize..self.key_ends[leaf] as usize]
     }
 
     pub(super) fn spec(&self, leaf: usize) -> LeafSpec<'_> {
@@ -163,6 +177,13 @@ impl Block {
     /// The number of entries.
     pub(super) fn len(&self) -> usize {
         self.leaves.iter().map(|leaf| leaf.len as usize).sum()
+    }
+
+    /// Requests the memory in which a key's leaf and change are searched first.
+    pub(super) fn prefetch(&self) {
+        prefetch_all(&self.key_ends);
+        prefetch_all(&self.keys[..self.keys.len().min(MAX_PREFETCHED_KEY_BYTES)]);
+        self.changes.prefetch();
     }
 
     /// The leaf that one of the block's keys belongs to.
@@ -186,7 +207,9 @@ impl Block {
 
     pub(super) fn size(&self) -> Size {
         let common = self.keys.len() + size_of_val(&self.marks[..]);
-        let arrays = size_of_val(&self.leaves[..]) + size_of_val(&self.patches[..]);
+        let arrays = size_of_val(&self.leaves[..])
+            + size_of_val(&self.key_ends[..])
+            + size_of_val(&self.patches[..]);
         Size {
             paged: self.page_refs().map(|page| u64::from(page.bytes)).sum(),
             heap: size_of::<Block>() + common + arrays,
@@ -221,13 +244,13 @@ impl Block {
         patches.chain(own).map(|page| page.number)
     }
 
-    pub(super) fn changes_of(&self, leaf: usize) -> impl Iterator<Item = &Change> {
+    pub(super) fn changes_of(&self, leaf: usize) -> impl Iterator<Item = &[u8]> {
         let end = (leaf + 1 < self.leaves.len()).then(|| self.first_key(leaf + 1));
         self.changes.range(self.first_key(leaf), end)
     }
 
     /// All changes with their leaves, in one pass.
-    pub(super) fn changes_by_leaf(&self) -> impl Iterator<Item = (usize, &Change)> {
+    pub(super) fn changes_by_leaf(&self) -> impl Iterator<Item = (usize, &[u8])> {
         let mut leaf = 0;
         self.changes.iter().map(move |change| {
             let key = Item::of(change).key;
@@ -263,7 +286,7 @@ impl Block {
         }
         block.marks.sort();
         block.patches.push(page);
-        block.changes = self.changes.iter().skip(count).collect();
+        block.changes = self.changes.select((0..).map(|at| at >= count));
         Ok(block)
     }
 
@@ -310,15 +333,15 @@ impl Block {
             block.patches.push(*patch);
         }
         for (new, old) in kept() {
-            block.leaves[new].stale = self.leaves[old].stale;
+            block.leaves[new] = self.leaves[old];
             let moved = |it: &Mark| Mark::new(new, it.hash(), positions[it.patch()], it.item());
             block.marks.extend(self.marks_of(old).iter().map(moved));
         }
         block.marks.shrink_to_fit();
         let kept_bits = kept().fold(0u64, |bits, (_, old)| bits | 1 << old);
         if kept_bits != 0 {
-            let changes = self.changes_by_leaf().filter(|(leaf, _)| kept_bits & 1 << leaf != 0);
-            block.changes = changes.map(|(_, change)| change).collect();
+            let is_kept = self.changes_by_leaf().map(|(leaf, _)| kept_bits & 1 << leaf != 0);
+            block.changes = self.changes.select(is_kept);
         }
         Ok(block)
     }

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use ferric_engine::Malformed;
+use ferric_engine::{Malformed, prefetch_all};
 use smallvec::SmallVec;
 
-use crate::wire::Reader;
+use super::packed::Packed;
+use super::prefix;
+use crate::wire::{MAX_NUMBER, Reader};
 
 /// Memory of a change apart from its bytes.
 const OVERHEAD: usize = 40;
@@ -13,6 +15,8 @@ const OVERHEAD: usize = 40;
 const LENGTH_BYTES: usize = 2;
 /// Maximum changes of a run. A change copies one run if a snapshot shares it.
 const MAX_RUN: usize = 64;
+/// A block has more runs only until its next write-back.
+const MAX_PREFETCHED_RUNS: usize = 16;
 
 /// How an item relates to what is older than it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,8 +62,8 @@ impl<'a> Item<'a> {
         (self.state != State::Removed).then_some(self.value)
     }
 
-    fn encode(self) -> Change {
-        let mut bytes = SmallVec::<[u8; 256]>::new();
+    fn encode(self) -> SmallVec<[u8; 256]> {
+        let mut bytes = SmallVec::with_capacity(MAX_NUMBER + self.key.len() + self.value.len());
         let mut head = self.key.len() << 2 | self.state as usize;
         while head >= 0x80 {
             bytes.push(head as u8 | 0x80);
@@ -68,18 +72,28 @@ impl<'a> Item<'a> {
         bytes.push(head as u8);
         bytes.extend_from_slice(self.key);
         bytes.extend_from_slice(self.value);
-        Arc::from(&bytes[..])
+        bytes
     }
 }
 
-/// An encoded [`Item`].
-pub(super) type Change = Arc<[u8]>;
+/// Consecutive changes, at least one.
+#[derive(Clone)]
+struct Run {
+    /// The [`prefix`] of the first key, so that a search passes over the run without reading it.
+    prefix: u64,
+    packed: Arc<Packed>,
+}
 
-/// Changes in key order, at most one per key.
+impl Run {
+    fn of(packed: Packed) -> Run {
+        Run { prefix: packed.first_prefix(), packed: Arc::new(packed) }
+    }
+}
+
+/// Encoded [`Item`]s in key order, at most one per key.
 #[derive(Clone, Default)]
 pub(super) struct Changes {
-    /// None is empty.
-    runs: Vec<Arc<Vec<Change>>>,
+    runs: Vec<Run>,
     len: usize,
     bytes: usize,
 }
@@ -99,20 +113,36 @@ impl Changes {
         self.len
     }
 
+    /// The position of the run that a key belongs to; `None` if there are no changes.
+    fn run_of(&self, key: &[u8]) -> Option<usize> {
+        let wanted = prefix(key);
+        Some(self.runs.get(1..)?.partition_point(|run| {
+            run.prefix < wanted || run.prefix == wanted && Item::of(run.packed.get(0)).key <= key
+        }))
+    }
+
     /// The run that a key belongs to, and where it is or would be in that.
     fn locate(&self, key: &[u8]) -> (usize, Result<usize, usize>) {
-        let Some((_, later)) = self.runs.split_first() else { return (0, Err(0)) };
-        let run = later.partition_point(|run| Item::of(&run[0]).key <= key);
-        (run, self.runs[run].binary_search_by(|change| Item::of(change).key.cmp(key)))
+        self.run_of(key).map_or((0, Err(0)), |run| (run, self.runs[run].packed.search(key)))
+    }
+
+    /// Requests the memory that [`Changes::near`] reads.
+    pub(super) fn prefetch(&self) {
+        prefetch_all(&self.runs[..self.runs.len().min(MAX_PREFETCHED_RUNS)]);
+    }
+
+    /// The changes among which a key belongs.
+    pub(super) fn near(&self, key: &[u8]) -> Option<&Packed> {
+        self.run_of(key).map(|run| &*self.runs[run].packed)
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<Item<'_>> {
-        let (run, at) = self.locate(key);
-        at.ok().map(|at| Item::of(&self.runs[run][at]))
+        let near = self.near(key)?;
+        near.search(key).ok().map(|at| Item::of(near.get(at)))
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Change> {
-        self.runs.iter().flat_map(|run| run.iter())
+    pub(super) fn iter(&self) -> impl Iterator<Item = &[u8]> {
+        self.runs.iter().flat_map(|run| run.packed.iter())
     }
 
     /// The changes from the key `start` on, and before `end`.
@@ -120,9 +150,9 @@ impl Changes {
         &'c self,
         start: &[u8],
         end: Option<&'c [u8]>,
-    ) -> impl Iterator<Item = &'c Change> + use<'c> {
+    ) -> impl Iterator<Item = &'c [u8]> + use<'c> {
         let (run, Ok(at) | Err(at)) = self.locate(start);
-        let later = self.runs[run..].iter().flat_map(|run| run.iter()).skip(at);
+        let later = self.runs[run..].iter().flat_map(|run| run.packed.iter()).skip(at);
         later.take_while(move |change| end.is_none_or(|end| Item::of(change).key < end))
     }
 
@@ -132,53 +162,67 @@ impl Changes {
     /// The two contradict each other.
     pub(super) fn record(&mut self, item: Item<'_>) -> Result<bool, Malformed> {
         if self.runs.is_empty() {
-            self.push(item.encode());
+            self.push(&item.encode());
             return Ok(false);
         }
         let (number, at) = self.locate(item.key);
-        let (run, was_changed) = (Arc::make_mut(&mut self.runs[number]), at.is_ok());
+        let (run, was_changed) = (Arc::make_mut(&mut self.runs[number].packed), at.is_ok());
         let (at, state) = match at {
             Err(at) => (at, Some(item.state)),
             Ok(at) => {
-                let state = match (Item::of(&run[at]).state, item.state) {
+                let state = match (Item::of(run.get(at)).state, item.state) {
                     (State::Added, State::Removed) => None,
                     (State::Added, State::Updated) => Some(State::Added),
                     (State::Removed, State::Added) => Some(State::Updated),
                     (State::Updated, State::Updated | State::Removed) => Some(item.state),
                     _ => return Err(Malformed),
                 };
-                (self.len, self.bytes) = (self.len - 1, self.bytes - run.remove(at).len());
+                self.len -= 1;
+                self.bytes -= run.get(at).len();
+                run.remove(at);
                 (at, state)
             }
         };
         if let Some(change) = state.map(|state| Item { state, ..item }.encode()) {
             (self.len, self.bytes) = (self.len + 1, self.bytes + change.len());
-            run.insert(at, change);
+            run.insert(at, &change);
         }
-        if run.is_empty() {
-            self.runs.remove(number);
-        } else if run.len() > MAX_RUN {
-            let upper = run.split_off(MAX_RUN / 2);
-            run.shrink_to_fit();
-            self.runs.insert(number + 1, Arc::new(upper));
+        match run.len() {
+            0 => _ = self.runs.remove(number),
+            1..=MAX_RUN => self.runs[number].prefix = run.first_prefix(),
+            _ => {
+                let halves = run.halves().map(Run::of);
+                self.runs.splice(number..=number, halves);
+            }
         }
         Ok(was_changed)
     }
 
-    /// Appends a change whose key follows all others.
-    pub(super) fn push(&mut self, change: Change) {
-        (self.len, self.bytes) = (self.len + 1, self.bytes + change.len());
-        match self.runs.last_mut().filter(|run| run.len() < MAX_RUN) {
-            Some(run) => Arc::make_mut(run).push(change),
-            None => self.runs.push(Arc::new(vec![change])),
-        }
+    /// Appends a validated item whose key follows all others.
+    pub(super) fn push(&mut self, change: &[u8]) {
+        self.append(change.len(), |last| last.insert(last.len(), change));
     }
-}
 
-impl<'c> FromIterator<&'c Change> for Changes {
-    fn from_iter<I: IntoIterator<Item = &'c Change>>(sorted: I) -> Changes {
-        let mut changes = Changes::default();
-        sorted.into_iter().for_each(|change| changes.push(Arc::clone(change)));
-        changes
+    /// Lets `add` append a change of this many bytes to the last run.
+    fn append(&mut self, bytes: usize, add: impl FnOnce(&mut Packed)) {
+        self.len += 1;
+        self.bytes += bytes;
+        if let Some(last) = self.runs.last_mut().filter(|run| run.packed.len() < MAX_RUN) {
+            return add(Arc::make_mut(&mut last.packed));
+        }
+        let mut packed = Packed::default();
+        add(&mut packed);
+        self.runs.push(Run::of(packed));
+    }
+
+    /// The changes for which `is_kept` has true, in their order.
+    pub(super) fn select(&self, is_kept: impl Iterator<Item = bool>) -> Changes {
+        let runs = self.runs.iter().map(|run| &*run.packed);
+        let all = runs.flat_map(|run| (0..run.len()).map(move |at| (run, at)));
+        let mut kept = Changes::default();
+        for ((run, at), _) in all.zip(is_kept).filter(|(_, is_kept)| *is_kept) {
+            kept.append(run.get(at).len(), |last| last.push_from(run, at));
+        }
+        kept
     }
 }

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use ferric_engine::Malformed;
+use ferric_engine::{Malformed, prefetch};
+use smallvec::SmallVec;
 
 use super::block::{LeafSpec, PageRef, Run};
 use super::changes::{Item, State};
@@ -13,6 +14,11 @@ use crate::wire::{Reader, put_bytes, put_number};
 
 const PATCH: u8 = 3;
 const REWRITE: u8 = 4;
+
+/// Changes whose places are searched together.
+const BATCH: usize = 8;
+/// Enough for a change of a short element and of its entry in an index.
+const FIRST_CAPACITY: usize = 128;
 
 /// Changes of entries. Applying them reads no page, so the caller has to know which keys exist.
 #[derive(Default)]
@@ -35,7 +41,8 @@ impl Delta {
     }
 
     fn put(&mut self, state: State, key: &[u8], value: Option<&[u8]>) {
-        self.0.reserve(key.len() + value.map_or(0, <[u8]>::len) + 8);
+        let len = key.len() + value.map_or(0, <[u8]>::len) + 8;
+        self.0.reserve(if self.0.is_empty() { len.max(FIRST_CAPACITY) } else { len });
         self.0.push(state as u8);
         put_bytes(&mut self.0, key);
         value.into_iter().for_each(|value| put_bytes(&mut self.0, value));
@@ -124,23 +131,49 @@ impl Map {
     /// It is malformed, or does not fit the map.
     pub fn apply(&mut self, delta: &[u8]) -> Result<(), Malformed> {
         let mut reader = Reader::new(delta);
+        let mut batch = SmallVec::<[Item<'_>; BATCH]>::new();
         while !reader.is_empty() {
             let code = reader.byte()?;
-            match State::of(code) {
-                Some(state) => self.change(read_item(state, &mut reader)?)?,
+            let state = State::of(code);
+            if state.is_none() || batch.len() == BATCH {
+                self.change_all(&batch)?;
+                batch.clear();
+            }
+            match state {
+                Some(state) => batch.push(read_item(state, &mut reader)?),
                 None => self.replace_pages(code, &mut reader)?,
             }
         }
-        Ok(())
+        self.change_all(&batch)
     }
 
-    fn change(&mut self, item: Item<'_>) -> Result<(), Malformed> {
+    /// Makes up to [`BATCH`] changes, which move no leaf. Each pass requests the memory for the
+    /// next one, so that the cache misses of all changes overlap.
+    fn change_all(&mut self, items: &[Item<'_>]) -> Result<(), Malformed> {
+        let places = &mut [Place { block: 0, leaf: 0 }; BATCH][..items.len()];
+        for (place, item) in places.iter_mut().zip(items) {
+            place.block = self.block_of(item.key);
+            prefetch(self.block(*place));
+        }
+        places.iter().for_each(|place| self.block(*place).prefetch());
+        let mut runs = [None; BATCH];
+        for ((place, item), run) in places.iter_mut().zip(items).zip(&mut runs) {
+            let block = self.block(*place);
+            *run = block.changes.near(item.key).inspect(|&run| prefetch(run));
+            place.leaf = block.leaf_of(item.key);
+            prefetch(&raw const block.leaves[place.leaf]);
+        }
+        runs.iter().flatten().for_each(|run| run.prefetch());
+        items.iter().zip(places).try_for_each(|(item, place)| self.change(*item, *place))
+    }
+
+    fn change(&mut self, item: Item<'_>, place: Place) -> Result<(), Malformed> {
         let step: i8 = match item.state {
             State::Added => 1,
             State::Updated => 0,
             State::Removed => -1,
         };
-        let Place { block: at, leaf } = self.place_of(item.key);
+        let Place { block: at, leaf } = place;
         let section = item.key.first().and_then(|&it| self.lens.get_mut(usize::from(it)));
         let (section, slot) = (section.ok_or(Malformed)?, &mut self.blocks[at]);
         let old = (slot.len, slot.density());

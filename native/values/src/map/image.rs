@@ -91,7 +91,7 @@ fn read_block<'b>(
             return Err(Malformed);
         }
         previous = Some(key);
-        block.changes.push(bytes.into());
+        block.changes.push(bytes);
     }
     if reader.rest().first() == Some(&STALE) {
         reader.byte()?;

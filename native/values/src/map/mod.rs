@@ -7,10 +7,12 @@
 //! 1. Its delta puts it among the block's *changes* in the root. That needs no page.
 //! 2. The changes of a block move to a *patch*: a page of changes for any of its leaves. The root
 //!    keeps a *mark* of 4 bytes for each, with its leaf and some bits of its key's hash.
-//! 3. A leaf with many changes is rewritten, and so is a block with 16 patches.
+//! 3. A leaf with many changes is rewritten, and so is a block with 16 patches. Scattered
+//!    additions wait for the latter, so a growing block is rewritten about once per doubling.
 //!
 //! A lookup therefore reads one page, or in rare cases up to one more per patch. A range reads its
-//! leaves and those patches that have changes for them.
+//! leaves and those patches that have changes for them. An absent key often needs no page
+//! (`filter.rs`).
 //!
 //! A replaced or removed entry is *stale*, and takes space until its leaf is rewritten. Each leaf
 //! counts those, so that the space can be reclaimed without waiting for further changes. That also
@@ -41,7 +43,9 @@
 mod block;
 mod changes;
 mod delta;
+mod filter;
 mod image;
+mod packed;
 mod read;
 mod salvage;
 mod spans;
@@ -101,8 +105,11 @@ impl Slot {
 
 /// The first bytes of a key, which decide most comparisons.
 fn prefix(key: &[u8]) -> u64 {
-    let (mut bytes, len) = ([0; 8], key.len().min(8));
-    bytes[..len].copy_from_slice(&key[..len]);
+    if let Some(bytes) = key.first_chunk() {
+        return u64::from_be_bytes(*bytes);
+    }
+    let mut bytes = [0; 8];
+    bytes[..key.len()].copy_from_slice(key);
     u64::from_be_bytes(bytes)
 }
 

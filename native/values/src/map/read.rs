@@ -20,7 +20,7 @@ const SHORT_VISIT: usize = 256;
 /// Receives the keys and values of entries.
 pub type Visitor<'v> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'v;
 
-fn item_of(page: Page<'_>, at: usize) -> Result<Item<'_>, PageError> {
+pub(super) fn item_of(page: Page<'_>, at: usize) -> Result<Item<'_>, PageError> {
     Item::parse(page.item(at)?).map_err(|_| PageError::Damaged)
 }
 
@@ -39,7 +39,7 @@ impl Map {
         PageId { family: self.family, number }
     }
 
-    fn block(&self, place: Place) -> &Block {
+    pub(super) fn block(&self, place: Place) -> &Block {
         &self.blocks[place.block].block
     }
 
@@ -50,7 +50,7 @@ impl Map {
         if block.changes.get(key).is_none() && leaf.len > 0 {
             let patches = block.marks_for(place.leaf, key).map(|it| block.patches[it.patch()]);
             // A mark is nearly always the key's own.
-            let page = patches.chain([leaf.page]).find(|page| page.bytes > 0);
+            let page = patches.chain(leaf.page_for(key)).find(|page| page.bytes > 0);
             out.extend(page.map(|page| self.page_id(page.number)));
         }
     }
@@ -81,7 +81,7 @@ impl Map {
                 return Ok(item.live_value().map(use_value));
             }
         }
-        if leaf.page.bytes == 0 {
+        if leaf.page_for(key).is_none() {
             return Ok(None);
         }
         let page = Page::parse(pages.read(self.page_id(leaf.page.number))?)?;
@@ -113,7 +113,7 @@ impl Map {
                 patched.push_bytes(page.item(mark.item())?);
             }
         }
-        let oldest_first = patched.items().chain(block.changes_of(at).map(|change| &change[..]));
+        let oldest_first = patched.items().chain(block.changes_of(at));
         let mut changes: Vec<(Item<'_>, &[u8])> =
             oldest_first.map(|bytes| (Item::of(bytes), bytes)).collect();
         if patched.count() > 0 {

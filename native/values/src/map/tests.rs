@@ -43,8 +43,14 @@ impl TestPages {
             Some(number)
         };
         let new_number = &mut new_number;
-        let request =
-            WriteBackRequest { family: 7, len, max_bytes: usize::MAX, choice: None, new_number };
+        let request = WriteBackRequest {
+            family: 7,
+            len,
+            max_patch_len: 5 * len,
+            max_bytes: usize::MAX,
+            choice: None,
+            new_number,
+        };
         let built = build(request, self).expect("readable")?;
         self.last_number = number;
         self.written_bytes += built.pages.iter().map(|(_, page)| page.len()).sum::<usize>();
@@ -93,8 +99,12 @@ impl Checked {
             let Map { blocks, spans, .. } = &self.map;
             let densest = (0..blocks.len()).max_by_key(|&at| blocks[at].density());
             assert_eq!(spans.densest(blocks), densest);
+            let first = self.pages.last_number + 1;
             let delta = self.pages.write_back(&self.map, len).expect("there are changes");
             self.map.apply(&delta).expect("valid");
+            for number in first..=self.pages.last_number {
+                self.map.note_page(number, &self.pages.pages[&number]);
+            }
         }
     }
 
@@ -220,6 +230,50 @@ fn scattered_changes_share_pages_and_a_lookup_still_reads_one() {
         reads += checked.pages.read.len();
     }
     assert!(reads < 1010, "{reads} pages for 1,000 lookups");
+}
+
+/// Adds scattered entries of a quarter of a page, each after a lookup, with a 32nd of them in the
+/// root. Returns how often each was written, and the pages that its lookup read.
+fn load(count: usize) -> (f64, f64) {
+    const ENTRY_BYTES: usize = 500;
+    let mut checked = Checked::default();
+    let mut rng = SampleRng::new(1);
+    let mut reads = 0;
+    for loaded in 0..count {
+        let key = key(2 * rng.below(1 << 30));
+        checked.pages.read.clear();
+        assert_eq!(checked.get(&key).as_ref(), checked.model.get(&key));
+        reads += checked.pages.read.len();
+        checked.set(&key, Some(vec![0; ENTRY_BYTES - key.len()]));
+        checked.settle(4 * ENTRY_BYTES, loaded * ENTRY_BYTES / 32);
+    }
+    checked.verify();
+    let written = checked.pages.written_bytes / ENTRY_BYTES;
+    (written as f64 / count as f64, reads as f64 / count as f64)
+}
+
+#[test]
+fn loading_rarely_reads_for_a_lookup_and_writes_no_more_per_entry_at_ten_times_the_size() {
+    for count in [1500, 15_000] {
+        let (writes, reads) = load(count);
+        assert!(writes < 2.6 && reads < 0.03, "{count}: {writes} writes, {reads} reads");
+    }
+}
+
+#[test]
+fn short_and_long_changes_with_equal_prefixes_replace_each_other_in_the_root() {
+    let mut checked = Checked::default();
+    let mut rng = SampleRng::new(1);
+    for step in 0..6000 {
+        let key = [vec![0; 1 + rng.below(10)], key(rng.below(40))].concat();
+        let value = vec![step as u8; [0, 230][rng.below(2)] + rng.below(30)];
+        checked.set(&key, (rng.below(6000) > step).then_some(value));
+        assert_eq!(checked.get(&key).as_ref(), checked.model.get(&key));
+        if step % 500 == 0 {
+            checked.verify();
+            checked.reload();
+        }
+    }
 }
 
 #[test]

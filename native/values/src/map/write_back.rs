@@ -28,6 +28,7 @@ const RECORD_BYTES: usize = 128;
 #[derive(Clone, Copy, Default)]
 struct Changed {
     count: usize,
+    additions: usize,
     removals: usize,
     bytes: usize,
 }
@@ -36,14 +37,32 @@ fn changes_per_leaf(block: &Block) -> Vec<Changed> {
     let mut changed = vec![Changed::default(); block.leaves.len()];
     for (leaf, change) in block.changes_by_leaf() {
         changed[leaf].count += 1;
-        changed[leaf].removals += usize::from(Item::of(change).state == State::Removed);
+        let state = Item::of(change).state;
+        changed[leaf].additions += usize::from(state == State::Added);
+        changed[leaf].removals += usize::from(state == State::Removed);
         changed[leaf].bytes += change.len();
     }
     changed
 }
 
+/// Whether a block's changes are mostly additions, and so scattered that a patch and its share of
+/// the block's next rewrite are shorter than their leaves. Unlike other changes, additions have
+/// rarely read their leaves, and leave nothing stale in them.
+fn grows_by_patches(block: &Block, changed: &[Changed], patch_len: usize) -> bool {
+    let sum = |of: fn(&Changed) -> usize| changed.iter().map(of).sum::<usize>();
+    let pages = || block.leaves.iter().map(|leaf| leaf.page.bytes as usize);
+    let touched = pages().zip(changed).filter(|(_, it)| it.count > 0).map(|(bytes, _)| bytes);
+    let bytes = sum(|it| it.bytes);
+    let share = pages().sum::<usize>() / MAX_PATCHES * bytes.div_ceil(patch_len);
+    sum(|it| it.removals) == 0
+        && 2 * sum(|it| it.additions) > sum(|it| it.count)
+        && changed.iter().all(|it| it.bytes <= patch_len / 2)
+        // A leaf's rewrite would also read its patches, without freeing them.
+        && bytes + share < touched.sum::<usize>() * if block.patches.is_empty() { 1 } else { 2 }
+}
+
 /// Which of a block's leaves to rewrite; none if its changes should become a patch.
-fn choose_leaves(block: &Block, len: usize) -> Vec<Range<usize>> {
+fn choose_leaves(block: &Block, len: usize, patch_len: usize) -> Vec<Range<usize>> {
     let (count, changed) = (block.leaves.len(), changes_per_leaf(block));
     // Its changes do not fit a patch well, or a rewrite frees space.
     let is_urgent = |at: usize| {
@@ -61,7 +80,9 @@ fn choose_leaves(block: &Block, len: usize) -> Vec<Range<usize>> {
     let bytes_of = |at: usize| changed[at].bytes;
     let dense_bytes: usize = (0..count).filter(|&at| is_dense(at)).map(bytes_of).sum();
     let is_worthwhile = 2 * dense_bytes >= (0..count).map(bytes_of).sum();
-    let wanted: Vec<bool> = if is_worthwhile || (0..count).any(is_urgent) {
+    let has_dense = is_worthwhile || (0..count).any(is_urgent);
+    let prefers_patch = patch_len > len && grows_by_patches(block, &changed, patch_len);
+    let wanted: Vec<bool> = if has_dense && !prefers_patch {
         (0..count).map(is_dense).collect()
     } else if block.patches.len() == MAX_PATCHES {
         (0..count).map(|at| changed[at].count > 0 || !block.marks_of(at).is_empty()).collect()
@@ -162,7 +183,8 @@ impl Map {
         };
         let Some(at) = chosen else { return Ok(None) };
         let (block, mut built) = (&*self.blocks[at].block, WriteBack::default());
-        let runs = choose_leaves(block, request.len);
+        let patch_len = request.max_patch_len.max(request.len);
+        let runs = choose_leaves(block, request.len, patch_len);
         if !runs.is_empty() {
             self.rewrite((at, block), &runs, &mut request, pages, &mut built)?;
             return Ok(Some(built));
@@ -170,12 +192,12 @@ impl Map {
         let (mut count, mut bytes) = (0, 0);
         for change in block.changes.iter().take(MAX_PATCH_ITEMS) {
             bytes += change.len() + WORD;
-            if count > 0 && bytes > request.len {
+            if count > 0 && bytes > patch_len {
                 break;
             }
             count += 1;
         }
-        let items = block.changes.iter().take(count).map(|change| &change[..]);
+        let items = block.changes.iter().take(count);
         let page = add_page(&mut built, &mut request, items)?;
         built.delta = delta::patch(request.family, at, count, page);
         Ok(Some(built))
@@ -231,7 +253,7 @@ impl Map {
     ) -> Result<(), PageError> {
         let leaves = || runs.iter().flat_map(Range::clone);
         let stored = leaves().map(|leaf| block.leaves[leaf].page.bytes as usize);
-        let changed = leaves().flat_map(|leaf| block.changes_of(leaf)).map(|it| it.len());
+        let changed = leaves().flat_map(|leaf| block.changes_of(leaf)).map(<[u8]>::len);
         if stored.chain(changed).sum::<usize>() > request.max_bytes {
             return Err(PageError::Long);
         }
@@ -274,6 +296,10 @@ impl Map {
             built.replaced.push(page.number);
             built.replaced_bytes += u64::from(page.bytes);
         }
+        let mut freed = block.patches.clone();
+        let kept = (0..block.leaves.len()).filter(|at| !runs.iter().any(|run| run.contains(at)));
+        kept.flat_map(|leaf| block.patches_of(leaf)).for_each(|patch| freed[patch].bytes = 0);
+        built.replaced_bytes += freed.iter().map(|patch| u64::from(patch.bytes)).sum::<u64>();
         Ok(())
     }
 }

@@ -245,6 +245,7 @@ impl<'e> Locked<'_, 'e> {
         let request = WriteBackRequest {
             family,
             len: core.leaf_len(footprint.paged),
+            max_patch_len: core.max_patch_len(),
             max_bytes,
             choice,
             new_number: &mut || core.random_page(family, key.shard).map(|id| id.number),
@@ -315,6 +316,7 @@ impl<'e> Locked<'_, 'e> {
         if let Ok(Some(chain)) = self.chain_mut(root) {
             // The change feed skips this record, so no change may be appended to it.
             chain.open = false;
+            chain.object.iter_mut().for_each(|root| root.note_written_pages(pages));
         }
         let mut registry = state.registry.lock();
         ids.for_each(|id| registry.add_page(id));

@@ -38,6 +38,8 @@ const LARGE_DELTAS: u64 = 1 << 10;
 const BYTES_PER_DELTA: u64 = 128;
 /// The deltas of a value with pages may be three times as long as its image, up to this length.
 const ROOT_BYTES: u64 = 4 << 20;
+/// However large a root is, its first command after a crash follows at most this many deltas.
+const MAX_ROOT_DELTAS: u32 = 1 << 17;
 /// A large root that is no longer being changed gets a new base after this many deltas, plus one
 /// per so many bytes of image. Following that many after a restart takes as long as loading it.
 const IDLE_DELTAS: u64 = 256;
@@ -68,6 +70,7 @@ impl Chain {
         let is_root = self.object.as_ref()?.paged().is_some_and(|it| it.footprint().family != 0);
         let bytes = if is_root { bytes.max((3 * longer).min(ROOT_BYTES)) } else { bytes };
         let due = u64::from(deltas.count) >= count + longer / BYTES_PER_DELTA
+            || is_root && deltas.count >= MAX_ROOT_DELTAS
             || deltas.bytes >= longer.max(bytes)
             || self.has_shrunk(now, is_tight);
         (due && !self.is_rewriting && deltas.count >= self.rewrite_at).then_some(now)

@@ -177,6 +177,7 @@ impl<'e> Draft<'e> {
         let request = WriteBackRequest {
             family,
             len: core.leaf_len(self.expected_bytes.max(root.footprint().paged)),
+            max_patch_len: core.max_patch_len(),
             max_bytes: usize::MAX,
             choice: None,
             new_number: &mut || core.random_page(family, shard).map(|id| id.number),
@@ -185,6 +186,7 @@ impl<'e> Draft<'e> {
             root.write_back(request, &mut self.reader())?.ok_or(WriteError::NoObject)?;
         self.put_in_batches(&pages)?;
         self.change_root(&delta)?;
+        self.root.note_written_pages(&pages);
         // The collector leaves the family alone, and a large draft rewrites its pages many times.
         let unused = replaced.into_iter().filter(|number| self.own_pages.remove(number));
         let unused: Vec<_> =

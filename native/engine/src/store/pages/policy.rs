@@ -16,6 +16,10 @@ const MIN_LEAF: u64 = 3 << 10;
 /// per this many bytes of the budget, or `MAX_LEAVES`.
 const BUDGET_PER_LEAF: u64 = 512;
 const MAX_LEAVES: u64 = 1 << 19;
+/// A patch is short enough to be read through the page cache, and at most a segment divided by the
+/// part. Reclaiming stores 16 patches twice for a while, which a full disk's reserve must hold.
+const MAX_PATCH_BYTES: u64 = 15 << 10;
+const PATCH_SEGMENT_PART: u64 = 256;
 /// A smaller object is loaded whole in about the time that its root and a page take.
 const MIN_CONVERTED: u64 = 12 << 10;
 /// An object below this size is *medium*. It gets pages only in place of its eviction, and only
@@ -29,6 +33,13 @@ const CHEAP_CONVERSION: u64 = 2 << 20;
 const MAX_UNCONVERTED: u64 = 1 << 30;
 /// While memory is short, a root may hold changes of its pages' size divided by this.
 const PAGED_PER_DIRTY: u64 = 64;
+/// A large value's root may hold changes of its pages' size divided by this. The pages written per
+/// change then do not grow with the value. The limits are a part of the budget, a size that loads
+/// quickly, and a part of the budget for all objects together.
+const PAGED_PER_SCALED_DIRTY: u64 = 32;
+const BUDGET_PER_SCALED_DIRTY: u64 = 8;
+const MAX_SCALED_DIRTY: u64 = 32 << 20;
+const BUDGET_PER_SCALED_OBJECTS: u64 = 3;
 /// Changes of this many pages in one place are written back at once. That bounds what a
 /// transaction copies, and what a range read merges.
 const DENSE_PAGES: usize = 8;
@@ -64,11 +75,30 @@ impl Core {
         (MIN_LEAF * multiple).min(super::MAX_PAGE) as usize
     }
 
+    /// See [`crate::WriteBackRequest::max_patch_len`].
+    pub(crate) fn max_patch_len(&self) -> usize {
+        MAX_PATCH_BYTES.min(self.log.segments.size() / PATCH_SEGMENT_PART) as usize
+    }
+
     /// Bytes of changes that one root may hold while memory is plentiful.
     pub(super) fn max_dirty(&self) -> usize {
         let of_budget = self.residency.memory().max() / super::RESIDENT_PART;
         let chosen = of_budget.min(super::MAX_RESIDENT) as usize;
         self.collections.codec().fixed_page_len().map_or(chosen, |len| 2 * len)
+    }
+
+    /// Bytes of changes that a root with `paged` bytes of pages and `dirty` of changes may hold, if
+    /// it is large enough for more than `usual`.
+    fn scaled_dirty(&self, paged: u64, dirty: usize, usual: usize) -> Option<usize> {
+        let wanted = (paged / PAGED_PER_SCALED_DIRTY).min(MAX_SCALED_DIRTY);
+        if wanted <= usual as u64 || self.collections.codec().fixed_page_len().is_some() {
+            return None;
+        }
+        let budget = self.residency.memory().max();
+        let others = self.collections.objects().heap.used().saturating_sub(dirty as u64);
+        let free = (budget / BUDGET_PER_SCALED_OBJECTS).saturating_sub(others);
+        let allowed = wanted.min(budget / BUDGET_PER_SCALED_DIRTY).min(free) as usize;
+        (allowed > usual).then_some(allowed)
     }
 
     pub(crate) fn write_back_urgency(&self, root: &dyn Paged) -> Urgency {
@@ -80,13 +110,17 @@ impl Core {
         let (paged, objects) = (root.footprint().paged, self.collections.objects());
         let (len, most) = (self.leaf_len(paged), self.max_dirty());
         let dense = DENSE_PAGES * len;
-        if dirty.total > most + most.max(OVERDUE_SLACK) || dirty.densest > dense + OVERDUE_SLACK {
+        let scaled = self.scaled_dirty(paged, dirty.total, most);
+        if dirty.total > scaled.unwrap_or(most) + most.max(OVERDUE_SLACK)
+            || dirty.densest > dense + OVERDUE_SLACK
+        {
             return Urgency::Overdue;
         }
         let allowed = match objects.heap.used() > objects.limit() / 2 {
             true => most.min((paged / PAGED_PER_DIRTY) as usize + 2 * len),
             false => most,
         };
+        let allowed = scaled.unwrap_or(allowed);
         if dirty.total > allowed || dirty.densest > dense { Urgency::Due } else { Urgency::None }
     }
 

@@ -81,7 +81,14 @@ impl Streams {
             self.last_number += 1;
             Some(self.last_number)
         };
-        let request = WriteBackRequest { family: 7, len, max_bytes: 1 << 20, choice, new_number };
+        let request = WriteBackRequest {
+            family: 7,
+            len,
+            max_patch_len: len,
+            max_bytes: 1 << 20,
+            choice,
+            new_number,
+        };
         let built = self.paged.write_back(request, &mut self.pages).expect("readable");
         assert!(choice.is_some() || built.is_some() == (self.paged.dirty().total > 0));
         let Some(built) = built else { return false };
