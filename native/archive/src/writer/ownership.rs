@@ -502,8 +502,10 @@ impl Coordinator {
 
     /// Only logs a failure, because after a disk failure the archive may soon be the only copy.
     fn save(&mut self, saved: ArchiveMarker) {
-        let is_current = ArchiveMarker::read(&self.shared.marker)
-            .is_ok_and(|it| it == Some((saved, false)))
+        // After a failed sync, also an earlier process's, the file reads as if it were saved.
+        let is_current = !self.is_unsaved
+            && self.saved == saved
+            && ArchiveMarker::read(&self.shared.marker).is_ok_and(|it| it == Some((saved, false)))
             && !self.shared.marker.lacks_stamp();
         let failure = if is_current { None } else { saved.write(&self.shared.marker).err() };
         if let Some(error) = failure.as_ref().filter(|_| !self.is_unsaved) {

@@ -12,7 +12,7 @@ use ferric_engine::Clock;
 use ferric_engine::history::Lineage;
 use ferric_engine::io::Io;
 use ferric_engine::io::sim::{Fault, SimIo};
-use ferric_engine::origin::ARCHIVE_MARKER;
+use ferric_engine::origin::{ARCHIVE_MARKER, Marker};
 
 use crate::world::{RETENTION_MS, World, archived};
 
@@ -396,6 +396,26 @@ fn a_clone_does_not_continue_a_snapshot_whose_chunks_are_missing() {
     world.write(1, 2, Some((2, 10)));
     world.run(3);
     assert_eq!(world.restore_own(1), Ok(world.state(1)));
+}
+
+#[test]
+fn a_marker_whose_sync_has_failed_is_written_again() {
+    let mut failed_syncs = 0;
+    for call in 0..12 {
+        let mut world = World::single(1);
+        let io = world.servers[0].io.clone();
+        io.fail_at(io.calls() + call, Fault::FailedSync);
+        world.servers[0].workers.coordinator.step();
+        if io.faults_fired() == 0 {
+            continue;
+        }
+        failed_syncs += 1;
+        world.run(3);
+        let durable = Arc::new(io.crash_images(0, 1).remove(0));
+        let marked = Marker::new(durable, Path::new("/store"), ARCHIVE_MARKER).read();
+        assert!(marked.expect("read").is_some_and(|it| !it.is_copy), "call {call}");
+    }
+    assert!(failed_syncs > 0);
 }
 
 /// Uploads a write while `TIMELINE` cannot be written.

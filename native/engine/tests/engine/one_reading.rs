@@ -166,8 +166,7 @@ fn check_predicts_that_a_rebuild_refuses_a_corrupt_merged_segment() {
 }
 
 #[test]
-fn the_salvage_of_an_interrupted_copy_does_not_claim_to_be_complete() {
-}
+fn the_salvage_of_an_interrupted_copy_does_not_claim_to_be_complete() {}
 
 #[test]
 fn an_interrupted_copy_is_refused_and_its_salvage_does_not_claim_to_be_complete() {
