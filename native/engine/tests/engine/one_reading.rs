@@ -189,3 +189,16 @@ fn an_interrupted_copy_is_refused_and_its_salvage_does_not_claim_to_be_complete(
         }
     }
 }
+
+#[test]
+fn a_store_starts_whose_full_disk_had_no_space_for_its_extent_or_a_longer_file() {
+    let _simulation = simulated();
+    let io = SimIo::new();
+    let engine = Engine::open(options(&io)).expect("open");
+    fill(&engine, 0..3);
+    let second = disk::frames(&io).into_iter().nth(1).expect("a frame").offset;
+    let (copy, segment) = (io.snapshot(), Path::new("/store/segment-000000000000"));
+    disk::replace(&copy, segment, &disk::bytes(&copy, segment)[..second]);
+    disk::replace(&copy, Path::new("/store/EXTENT"), &[]);
+    assert_eq!(Engine::open(options(&copy)).expect("it starts").committed().frame, 2);
+}

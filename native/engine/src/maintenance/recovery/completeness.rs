@@ -1,9 +1,12 @@
 //! Refuses a store that has less than its [extent](crate::log::extent) says.
 
+use std::io::ErrorKind;
+use std::path::Path;
+
 use super::frames::Headers;
 use super::inventory::{Inventory, SegmentFile};
 use crate::Lsn;
-use crate::base::io::{is_full, lacks_descriptors};
+use crate::base::io::{Io, OpenMode, is_full, lacks_descriptors};
 use crate::format::error::OpenError;
 use crate::format::record::frame::BLOCK;
 use crate::format::record::manifest::Manifest;
@@ -35,10 +38,11 @@ pub(super) fn verify_files(
     let path = dir.join(EXTENT_FILE);
     let extent = match Extent::read(io, dir, files.log_id).map_err(OpenError::io("read", &path))? {
         Recorded::Known(extent) => extent,
-        Recorded::Unknown | Recorded::Invalid if version < Format::V6 as u32 => {
-            return Ok(ExpectedEnd::AtLeast(0));
+        // On a full disk the file can stay empty, and the segment's file ends with its frames.
+        Recorded::Unknown if version >= Format::V6 as u32 && is_missing(io, &path) => {
+            return Ok(ExpectedEnd::WithinFile);
         }
-        Recorded::Unknown | Recorded::Invalid => return Ok(ExpectedEnd::WithinFile),
+        Recorded::Unknown | Recorded::Invalid => return Ok(ExpectedEnd::AtLeast(0)),
         Recorded::Lost => return Err(Shortfall::of_lost_extent(dir).into()),
     };
     let list = super::inventory::read_list_if_there(files)?;
@@ -49,6 +53,10 @@ pub(super) fn verify_files(
         Some(shortfall) => Err(shortfall.into()),
         None => Ok(ExpectedEnd::AtLeast(extent.log_end)),
     }
+}
+
+fn is_missing(io: &dyn Io, path: &Path) -> bool {
+    io.open(path, OpenMode::Read).is_err_and(|error| error.kind() == ErrorKind::NotFound)
 }
 
 /// Verifies that no frames are missing after `end`.
