@@ -114,6 +114,9 @@ impl Checks<'_> {
                 let command = written.apply(Write::Set(PROBE_KEY, item, None));
                 process.write(&[command]).expect("a copy takes a write");
                 assert!(process.sync());
+                let new = files::highest_sequence(&copy.disk.snapshot(), position.frame..u64::MAX);
+                let old = self.history.sequence;
+                assert!(new > old, "the sequence goes back from {old:?} to {new:?}");
                 copy.after_power_cut(self.rng)
             }
         };

@@ -162,3 +162,14 @@ pub fn log_end(disk: &SimIo, segment_bytes: u64, next_frame: u64) -> LogEnd {
         LogEnd::Frames
     }
 }
+
+/// The highest sequence with which one of these frames begins, in the last two segments.
+pub fn highest_sequence(disk: &SimIo, numbers: Range<u64>) -> Option<u64> {
+    let of_segment = |id| {
+        let bytes = read(disk, &segment_path(id));
+        let with_records = frames(&bytes).into_iter().filter(|it| it.end > it.start + 64);
+        let wanted = with_records.filter(|it| numbers.contains(&word(&bytes, it.start + 40)));
+        wanted.map(|it| word(&bytes, it.start + 64 + 16) >> 16).max()
+    };
+    log_segments(disk).into_iter().rev().take(2).filter_map(of_segment).max()
+}

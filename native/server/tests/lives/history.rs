@@ -13,6 +13,8 @@ pub struct History {
     pub acknowledged: usize,
     /// A position that the log has reached durably.
     pub committed: LogPosition,
+    /// The sequence of a record that has been durable.
+    pub sequence: Option<u64>,
     /// A cursor of the change feed, and the state there.
     pub feed: Option<(String, State)>,
 }
@@ -20,7 +22,7 @@ pub struct History {
 impl History {
     pub fn starting_with(state: State) -> History {
         let committed = LogPosition { frame: 0, address: 0 };
-        History { states: vec![state], acknowledged: 0, committed, feed: None }
+        History { states: vec![state], acknowledged: 0, committed, sequence: None, feed: None }
     }
 
     pub fn current(&self) -> State {

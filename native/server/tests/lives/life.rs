@@ -235,6 +235,9 @@ impl Life<'_> {
         clock::avoid_deadline();
         let engine = Arc::clone(self.process.engine());
         log::info!("{action:?} at {:?}", engine.committed());
+        if matches!(action, Action::Compact | Action::IdleSeconds | Action::IdleMinutes) {
+            self.note_sequence();
+        }
         match action {
             Action::Write(change) => _ = self.write(change),
             Action::Read => self.read_recent(),
@@ -267,6 +270,14 @@ impl Life<'_> {
         }
         (0..self.rng.u8(..3)).for_each(|_| sim::preempt());
         self.history.lock().committed = engine.committed();
+    }
+
+    /// Remembers the newest durable records, which compaction may be about to remove.
+    fn note_sequence(&self) {
+        let durable = 0..self.process.engine().committed().frame;
+        let found = files::highest_sequence(&self.process.machine.disk.snapshot(), durable);
+        let mut history = self.history.lock();
+        history.sequence = history.sequence.max(found);
     }
 
     fn write_all(&mut self, changes: &[Change]) {
