@@ -196,7 +196,11 @@ impl Inspector {
         let hint = self.hint(layout, segment);
         let end = self.frames_end(layout, segment, next, hint.as_ref());
         // Addresses of merged segments are beyond all of the log's.
-        let at_least = self.log_end.saturating_sub(start).min(len);
+        let log_end = self.log_end.saturating_sub(start);
+        // Without its hint and its compacted successor, nothing says where a segment's frames end.
+        let is_before_gap = next.is_some_and(|next| next.id != segment.next_id())
+            && log_end > segment.covered(layout.shift);
+        let at_least = if is_before_gap { 0 } else { log_end.min(len) };
         let window = Window::new(&*segment.file, len);
         let mut reader = Reader::new(window, layout.log_id, start, self.seed);
         let mut collector = Collector {

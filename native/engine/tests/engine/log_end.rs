@@ -417,4 +417,44 @@ fn sequence_numbers_do_not_go_back_when_the_newest_records_were_compacted() {
     put_durably(&engine, b"key", b"again");
     engine.close().expect("close");
     assert!(last_sequence(&io) > of_deletion);
+    assert!(last_sequence(&io) <= engine.committed().address / 8, "the next rebuild relies on it");
+}
+
+#[test]
+fn a_start_restores_the_padding_of_the_last_frame() {
+    let _simulation = simulated();
+    let io = SimIo::new();
+    let engine = open(&io, SHARDS);
+    put_durably(&engine, b"key", b"value");
+    let image = io.snapshot();
+    let last = disk::frames(&image).pop().expect("a frame");
+    disk::replace(&image, &last.file, &disk::bytes(&image, &last.file)[..last.offset + 512]);
+    disk::replace(&image, Path::new("/store/EXTENT"), &[]);
+    let engine = open(&image, SHARDS);
+    assert_eq!(get(&engine, b"key"), Some(b"value".to_vec()));
+    for file in engine.snapshot().expect("a snapshot").files {
+        file.read(&mut vec![0; file.verify().expect("intact") as usize], 0).expect("readable");
+    }
+}
+
+#[test]
+fn check_passes_a_segment_that_has_neither_its_hint_nor_its_successor() {
+    let _simulation = simulated();
+    let mut reached = 0;
+    for call in 0..16 {
+        let io = SimIo::new();
+        let engine = open(&io, SHARDS);
+        [b"a", b"b", b"b", b"b"].iter().for_each(|key| put_durably(&engine, *key, &[1; 40_000]));
+        io.fail_at(io.calls() + call, Fault::Eio);
+        // The fault may end the compaction.
+        drop(merge(&engine));
+        let image = io.snapshot();
+        let segments = disk::segments(&image);
+        let lacks_hint = disk::bytes(&image, &segments[0]).len() as u64 == SEGMENT;
+        reached += u32::from(lacks_hint && matches!(segments.len(), 2 | 3));
+        let report = tools::check(Path::new("/store"), &mut tools::Settings::new(Arc::new(image)));
+        let found = report.expect("a report").corruptions;
+        assert!(found.iter().all(|it| it.impact == tools::Impact::Harmless), "{call}: {found:?}");
+    }
+    assert!(reached > 0);
 }

@@ -2,6 +2,7 @@
 //! distinguishes a torn tail from corruption.
 
 use super::inventory::SegmentFile;
+use crate::base::io::is_full;
 use crate::base::probe::{broken, mark};
 use crate::format::error::OpenError;
 use crate::format::record::View;
@@ -234,6 +235,13 @@ impl Chain {
             copy.clear();
             copy.extend_from_slice(part);
             last.file.write_all_at(&copy, (from + number * REWRITE_CHUNK_BYTES) as u64)?;
+        }
+        // A power cut can take the padding of a frame that extended the file.
+        if let missing @ 1..BLOCK = (to as u64).saturating_sub(last.len) {
+            match last.file.write_all_at(&vec![0; missing as usize], last.len) {
+                Err(error) if is_full(&error) => {}
+                written => written?,
+            }
         }
         let torn = bytes.get(to..).unwrap_or_default();
         if torn.iter().take(BLOCK as usize).any(|&byte| byte != 0)

@@ -74,12 +74,13 @@ pub(crate) fn rebuild(
         from = next;
     }
     let log_next = inventory.log_next() << manifest.shift;
-    if (inventory.has_gaps() || inventory.log_limit() < log_next)
-        && !broken!("sequence numbers go back")
-    {
+    let is_end_compacted = inventory.log_limit() < log_next;
+    if (inventory.has_gaps() || is_end_compacted) && !broken!("sequence numbers go back") {
         // Compaction may have removed the newest records, but an archive or a follower can still
         // have them. No record's sequence is higher than its address in units of `ALIGN`.
-        rebuild.state.sequence = rebuild.state.sequence.max(chain.end.max(log_next) / ALIGN);
+        // That must stay true for the next record.
+        let end = if is_end_compacted { chain.end.max(log_next) } else { chain.end };
+        rebuild.state.sequence = rebuild.state.sequence.max(end / ALIGN);
     }
     Ok(Rebuilt { state: rebuild.state, chain, last })
 }
