@@ -176,6 +176,10 @@ impl Checks<'_> {
         let copy = self.machine.copy();
         let settings = Settings { has_maintenance: true, writes_zeros: true, ..self.settings };
         let mut process = Process::start(&copy, settings).expect("a copy starts");
+        // A log whose very first frame was torn keeps that file until it has a frame.
+        if process.engine().committed().frame == 1 {
+            process.ask("SET first write").expect("a write");
+        }
         assert_flush_frees_pages(&mut process);
         let is_small = |_| {
             assert!(process.sync());
