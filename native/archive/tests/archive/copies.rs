@@ -403,6 +403,7 @@ fn a_marker_whose_sync_has_failed_is_written_again() {
     let mut failed_syncs = 0;
     for call in 0..12 {
         let mut world = World::single(1);
+        world.write(0, 0, Some((1, 10)));
         let io = world.servers[0].io.clone();
         io.fail_at(io.calls() + call, Fault::FailedSync);
         world.servers[0].workers.coordinator.step();
@@ -410,7 +411,8 @@ fn a_marker_whose_sync_has_failed_is_written_again() {
             continue;
         }
         failed_syncs += 1;
-        world.run(3);
+        world.pass(10_000);
+        world.servers[0].workers.coordinator.step();
         let durable = Arc::new(io.crash_images(0, 1).remove(0));
         let marked = Marker::new(durable, Path::new("/store"), ARCHIVE_MARKER).read();
         assert!(marked.expect("read").is_some_and(|it| !it.is_copy), "call {call}");
