@@ -207,6 +207,9 @@ pub fn check(
                 let is_right = found.as_ref() == expected.get(&key);
                 assert!(is_right || duty == Duty::Nothing, "{key:?} is wrong, without an error");
             }
+            // Only a checkpoint shows that the last frame was durable, and so that compaction may
+            // have removed the pages which it deleted.
+            Err(_) if duty == Duty::Nothing && files::checkpoints(&before).is_empty() => {}
             Err(error) => assert!(!passes, "`check` passes a damaged value: {error}"),
         }
     }
