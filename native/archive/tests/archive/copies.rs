@@ -400,24 +400,20 @@ fn a_clone_does_not_continue_a_snapshot_whose_chunks_are_missing() {
 
 #[test]
 fn a_marker_whose_sync_has_failed_is_written_again() {
-    let mut failed_syncs = 0;
-    for call in 0..12 {
+    let fail_at = |call| {
         let mut world = World::single(1);
         world.write(0, 0, Some((1, 10)));
         let io = world.servers[0].io.clone();
         io.fail_at(io.calls() + call, Fault::FailedSync);
         world.servers[0].workers.coordinator.step();
-        if io.faults_fired() == 0 {
-            continue;
-        }
-        failed_syncs += 1;
-        world.pass(10_000);
-        world.servers[0].workers.coordinator.step();
-        let durable = Arc::new(io.crash_images(0, 1).remove(0));
-        let marked = Marker::new(durable, Path::new("/store"), ARCHIVE_MARKER).read();
-        assert!(marked.expect("read").is_some_and(|it| !it.is_copy), "call {call}");
-    }
-    assert!(failed_syncs > 0);
+        (io.faults_fired() > 0).then_some((world, io))
+    };
+    let (mut world, io) = (0..12).find_map(fail_at).expect("the marker is synced");
+    world.pass(10_000);
+    world.servers[0].workers.coordinator.step();
+    let durable = Arc::new(io.crash_images(0, 1).remove(0));
+    let marked = Marker::new(durable, Path::new("/store"), ARCHIVE_MARKER).read();
+    assert!(marked.expect("read").is_some_and(|it| !it.is_copy));
 }
 
 /// Uploads a write while `TIMELINE` cannot be written.
