@@ -10,8 +10,8 @@ use ferric_archive::restore::{Target, histories};
 use ferric_bucket::{Bucket, Faults};
 use ferric_engine::Clock;
 use ferric_engine::history::Lineage;
-use ferric_engine::io::Io;
 use ferric_engine::io::sim::{Fault, SimIo};
+use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::origin::{ARCHIVE_MARKER, Marker};
 
 use crate::world::{RETENTION_MS, World, archived};
@@ -400,15 +400,16 @@ fn a_clone_does_not_continue_a_snapshot_whose_chunks_are_missing() {
 
 #[test]
 fn a_marker_whose_sync_has_failed_is_written_again() {
-    let fail_at = |call| {
-        let mut world = World::single(1);
-        world.write(0, 0, Some((1, 10)));
-        let io = world.servers[0].io.clone();
-        io.fail_at(io.calls() + call, Fault::FailedSync);
-        world.servers[0].workers.coordinator.step();
-        (io.faults_fired() > 0).then_some((world, io))
-    };
-    let (mut world, io) = (0..12).find_map(fail_at).expect("the marker is synced");
+    let mut world = World::single(1);
+    world.write(0, 0, Some((1, 10)));
+    let io = world.servers[0].io.clone();
+    // No retry could make the name durable after the directory's sync has failed.
+    io.open(&Path::new("/store").join(ARCHIVE_MARKER), OpenMode::Create).expect("created");
+    io.sync_dir(Path::new("/store")).expect("synced");
+    io.fail_from(io.calls(), Fault::FailedSync);
+    world.servers[0].workers.coordinator.step();
+    assert!(io.faults_fired() > 0);
+    io.fail_from(u64::MAX, Fault::FailedSync);
     world.pass(10_000);
     world.servers[0].workers.coordinator.step();
     let durable = Arc::new(io.crash_images(0, 1).remove(0));
