@@ -661,9 +661,18 @@ impl Log {
     }
 
     fn release_space_waiters(&self) {
-        if !self.space_waiters.is_empty() && self.has_capacity() {
+        if self.space_waiters.is_empty() {
+            return;
+        }
+        if self.has_capacity() {
             self.longest_delayed.store(0, Ordering::Relaxed);
             self.space_waiters.release(self.durable());
+        } else if self.durability != Durability::Quorum
+            && !self.admission.is_stuck()
+            && self.undurable() > 0
+        {
+            // Other writes have taken the space, and would wait for the end of the interval.
+            self.kick_now();
         }
     }
 

@@ -7,10 +7,11 @@ use std::time::Duration;
 use ferric_engine::io::sim::{Fault, SimIo};
 use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::replica::{FrameInfo, Replication};
-use ferric_engine::{Engine, Options, tools};
+use ferric_engine::{Durability, Engine, Options, tools};
 use ferric_runtime::sim::{Simulation, probe};
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::thread;
+use ferric_test_support::Receive;
 
 use crate::common::watch::merge;
 use crate::common::{disk, first_seed, get, one_processor, put, quiet, wait};
@@ -281,4 +282,23 @@ fn compaction_does_not_read_from_disk_what_is_in_memory() {
     io.corrupt(&disk::segments(&io)[0], BLOCK + 100, 1).expect("corrupted");
     merge(&engine).expect("the disk's copy is not read");
     assert_eq!(get(&open(&io.snapshot()), b"key"), Some(b"value".to_vec()));
+}
+
+#[test]
+fn a_waiting_writer_does_not_wait_for_the_interval_when_another_has_taken_its_space() {
+    let _simulation = simulated();
+    let io = slow_disk();
+    let durability = Durability::Async { interval: Duration::from_secs(86_400) };
+    let options = Options { durability, max_undurable: 32 << 10, ..options(&io) };
+    let engine = Engine::open(options).expect("it opens");
+    assert!(wait(&engine, put(&engine, b"first", b"frame").expect("put")));
+    put(&engine, b"a", &[1; 17_000]).expect("put");
+    let (sender, released) = std::sync::mpsc::channel();
+    assert!(engine.wait_for_space(Box::new(move |_| _ = sender.send(()))).is_none());
+    // Between the frame's publication and the release of the waiters.
+    let other = Arc::clone(&engine);
+    let take_space = move |_| _ = put(&other, b"b", &[2; 17_000]).expect("put");
+    assert!(engine.wait_durable(engine.written(), Box::new(take_space)).is_none());
+    released.receive("space");
+    assert!(get(&engine, b"b").is_some());
 }
