@@ -167,6 +167,10 @@ fn repeat<E: Copy, U: Population<E>>(
     rng: &mut SampleRng,
     mut visit: impl FnMut(E) -> usize,
 ) -> Outcome {
+    // No reply can hold so many, so none is built until it exhausts the memory budget.
+    if count > MAX_REPEATED && urn.size() > 0 {
+        return Err(if max_bytes.is_some() { RESULT_TOO_LARGE } else { OUT_OF_RANGE });
+    }
     let mut all = Vec::new();
     if count > MAX_SINGLE_DRAWS && urn.size() / 3 < count {
         urn.for_each(|element| all.push(element));
@@ -253,7 +257,10 @@ mod tests {
             assert_eq!(drawn, count);
         }
         let huge = Count::Repeated(usize::MAX >> 1);
-        let refused = sample(&Numbers(4), huge, &mut SampleRng::new(3), |_| 64 << 20);
+        let refused = sample(&Numbers(4), huge, &mut SampleRng::new(3), |_| panic!("drawn"));
+        assert_eq!(refused, Err(OUT_OF_RANGE));
+        let many = Count::Repeated(1000);
+        let refused = sample(&Numbers(4), many, &mut SampleRng::new(3), |_| 64 << 20);
         assert_eq!(refused, Err(OUT_OF_RANGE));
         assert_eq!(huge.of(0), 0);
     }
