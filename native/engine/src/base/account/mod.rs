@@ -1,6 +1,6 @@
 //! The account of the memory that grows with requests, and is neither index nor cache.
 //!
-//! Whoever holds such memory has a [`Charge`]. In each round of the budget, the caches shrink by the
+//! An owner of such memory has a [`Charge`]. In each round of the budget, the caches shrink by the
 //! sum of all charges. A long command asks before it allocates: see [`Work`].
 
 #[cfg(test)]

@@ -152,7 +152,7 @@ impl Io for PosixIo {
             if !path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(prefix)) {
                 continue;
             }
-            // Whoever reads the file reports that it cannot be opened.
+            // Recovery reports a file that cannot be opened.
             let Ok(file) = fs::File::open(&path) else { continue };
             match file.try_lock() {
                 Ok(()) => {}

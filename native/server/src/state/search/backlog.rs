@@ -173,7 +173,7 @@ impl Backlog {
         self.taken
     }
 
-    /// Notes that keys have been taken in vain.
+    /// Notes that keys have been taken but not indexed.
     pub(super) fn uncount_taken(&mut self, count: usize) {
         self.taken = self.taken.saturating_sub(count as u64);
     }
