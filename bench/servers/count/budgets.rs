@@ -4,6 +4,8 @@
 const TOLERANCE_PERCENT: f64 = 3.0;
 /// The same for a trace, because each recording groups the commands into other packets.
 const RECORDED_TOLERANCE_PERCENT: f64 = 10.0;
+/// A count that is further below its budget has more likely missed the work than saved it.
+const MAX_SAVING_PERCENT: f64 = 30.0;
 
 const HEADER: &str = "\
 # Instructions per request on the connection threads: pipeline 16, async, x86-64, release profile.
@@ -25,8 +27,12 @@ pub fn render(counts: &[Count]) -> String {
     counts.iter().fold(HEADER.into(), |text, count| text + &line(count))
 }
 
-/// Prints each count beside its budget in `file`. Fails if a budget is exceeded or missing.
+/// Prints each count beside its budget in `file`. Fails if a budget is exceeded or missing, or if
+/// its count is missing or implausibly low.
 pub fn check(file: &str, counts: &[Count]) -> Result<(), String> {
+    let budgets = file.lines().filter(|line| !line.starts_with('#'));
+    let mut unmeasured: Vec<_> =
+        budgets.filter_map(|line| Some(line.split_once(' ')?.1.trim())).collect();
     let mut exceeded = Vec::new();
     for Count { name, instructions: count, is_recorded } in counts {
         let mut lines = file.lines().filter_map(|line| line.split_once(' '));
@@ -38,6 +44,16 @@ pub fn check(file: &str, counts: &[Count]) -> Result<(), String> {
         if percent > if *is_recorded { RECORDED_TOLERANCE_PERCENT } else { TOLERANCE_PERCENT } {
             exceeded.push(name.as_str());
         }
+        if percent >= -MAX_SAVING_PERCENT {
+            unmeasured.retain(|other| other != name);
+        }
+    }
+    if !unmeasured.is_empty() {
+        return Err(format!(
+            "not counted, or far below the instruction budget: {}. See with --profiles whether the \
+             requests were counted, and accept a real saving with --update",
+            unmeasured.join("; ")
+        ));
     }
     if exceeded.is_empty() {
         return Ok(());
@@ -62,10 +78,22 @@ mod tests {
         };
         let recorded = |instructions| Count { is_recorded: true, ..count("HSET", instructions) };
         let file = render(&[count("HSET, one key", 500.0), count("HSET", 1000.0)]);
-        assert!(check(&file, &[count("HSET", 1029.0), count("HSET, one key", 100.0)]).is_ok());
+        assert!(check(&file, &[count("HSET", 1029.0), count("HSET, one key", 400.0)]).is_ok());
+        let file = render(&[count("HSET", 1000.0)]);
         assert!(check(&file, &[count("HSET", 1031.0)]).is_err());
         assert!(check(&file, &[recorded(1099.0)]).is_ok());
         assert!(check(&file, &[recorded(1101.0)]).is_err());
         assert!(check(&file, &[count("GET", 1.0)]).is_err());
+    }
+
+    #[test]
+    fn a_budget_fails_if_little_or_nothing_was_counted() {
+        let count = |instructions| [Count { name: "GET".into(), instructions, is_recorded: false }];
+        let file = render(&count(1000.0));
+        assert!(check(&file, &count(710.0)).is_ok());
+        for instructions in [690.0, 30.0, 0.0, f64::NAN] {
+            assert!(check(&file, &count(instructions)).is_err(), "{instructions}");
+        }
+        assert!(check(&file, &[]).is_err());
     }
 }
