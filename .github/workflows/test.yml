@@ -15,18 +15,40 @@ concurrency:
   group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
+env:
+  # All jobs run daily and on request. A change gets only the default one.
+  FULL: ${{ github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' }}
+
 jobs:
-  test:
+  plan:
     runs-on: ubuntu-latest
-    timeout-minutes: 360
-    env:
-      # The full mode runs daily and on request. Each step has a limit of its own.
-      MODE: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--full' || '' }}
+    timeout-minutes: 5
+    outputs:
+      jobs: ${{ steps.list.outputs.jobs }}
+      full: ${{ env.FULL }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        run: |
+          jobs=default
+          if [ "$FULL" = true ]; then jobs="$(scripts/test --jobs) fresh-seeds"; fi
+          echo "jobs=$(jq -cn --arg jobs "$jobs" '[$jobs | splits("[ \n]")]')" >>"$GITHUB_OUTPUT"
+
+  test:
+    name: ${{ matrix.job }}
+    needs: plan
+    strategy:
+      fail-fast: false
+      matrix:
+        job: ${{ fromJSON(needs.plan.outputs.jobs) }}
+    runs-on: ubuntu-latest
+    # Twice what a job should take. Each step has a limit of its own.
+    timeout-minutes: 120
     container:
       # Debian 12 is the system that scripts/lib/setup installs packages on.
       image: rust:1.95-bookworm
-      # The full mode needs loop devices and network namespaces.
-      options: --privileged --init
+      # Several jobs need loop devices, network namespaces and control groups.
+      options: --privileged --init --cgroupns private
     steps:
       - uses: actions/checkout@v4
         with:
@@ -40,4 +62,53 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: scripts/test ${MODE:+"$MODE"}
+      # Only what Cargo has built: results and installed tools must not come from another run.
+      - uses: actions/cache@v4
+        with:
+          path: |
+            /usr/local/cargo/registry/cache
+            /usr/local/cargo/registry/index
+            target/*/.fingerprint
+            target/*/build
+            target/*/deps
+          key: cargo-${{ matrix.job }}-${{ hashFiles('Cargo.*', '.github/workflows/test.yml') }}
+      - uses: actions/cache@v4
+        with:
+          path: target/releases
+          key: releases-${{ matrix.job }}-${{ hashFiles('scripts/lib/releases') }}
+      - run: scripts/lib/delegate-controllers
+      - run: scripts/test --job "$JOB"
+        env:
+          JOB: ${{ matrix.job }}
+      - name: Keep our own crates, which every commit rebuilds, out of the cache
+        run: |
+          find target -maxdepth 3 -path '*/deps/*' -type f \
+            \( -name '*ferric*' -o ! -name '*.*' \) -delete
+      - if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: results-${{ matrix.job }}
+          overwrite: true
+          path: |
+            target/test/commits
+            target/test/*.log
+
+  # The verdict on the commit, which does not depend on fresh-seeds.
+  status:
+    needs: [plan, test]
+    if: ${{ !cancelled() && needs.plan.outputs.full == 'true' }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: results-*
+          path: target/jobs
+      # The default job comes last, because other jobs repeat its steps setup and build.
+      - run: |
+          mkdir -p target/test
+          for job in target/jobs/*/commits target/jobs/results-default/commits; do
+            cp -r "$job" target/test
+          done
+          scripts/test --status

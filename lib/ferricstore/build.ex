@@ -3,7 +3,7 @@ defmodule FerricStore.Build do
   Identifies the running build of FerricStore.
   """
 
-  @doc "The version, such as `\"0.3.0\"`."
+  @doc "The version, such as `\"0.4.0\"`."
   @spec version() :: String.t()
   def version, do: to_string(Application.spec(:ferricstore, :vsn))
 

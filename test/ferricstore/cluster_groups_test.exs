@@ -2,6 +2,7 @@ defmodule FerricStore.ClusterGroupsTest do
   # The operator's commands and the embedded API across a split, with one node in each group.
   # scripts/check sharding has larger groups, load and faults.
   use ExUnit.Case, async: false
+  @moduletag :slow
   import FerricStore.Test.ClusterNodes
   import FerricStore.Test.Stores, only: [free_port: 0, temporary_directory: 0, wait_until: 1]
   alias FerricStore.Test.ClusterNodes
@@ -73,6 +74,7 @@ defmodule FerricStore.ClusterGroupsTest do
     end
   end
 
+  @tag slow: false
   test "after a split, each embedded function gives the same result or an error", nodes do
     before = call(nodes.old, ClusterNodes, :call_every_function, [false])
     assert {:ok, _output} = cluster(nodes.old, ["split", nodes.second, "--yes"])

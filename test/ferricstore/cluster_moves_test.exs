@@ -2,6 +2,7 @@ defmodule FerricStore.ClusterMovesTest do
   # The operator's commands that add groups, move slots and remove groups, with one node in each
   # group. scripts/check sharding has larger groups, load and faults.
   use ExUnit.Case, async: false
+  @moduletag :slow
   import FerricStore.Test.ClusterNodes
   import FerricStore.Test.Stores, only: [free_port: 0, temporary_directory: 0, wait_until: 1]
 
@@ -41,6 +42,7 @@ defmodule FerricStore.ClusterMovesTest do
     wait_until(fn -> List.last(groups(new)).keys > 0 end)
   end
 
+  @tag slow: false
   test "a cluster grows, rebalances, and shrinks to one group with transactions", nodes do
     %{old: old, new: new, second: second} = nodes
     assert :ok = command(old, ~w(ACL SETUSER shop on >word))

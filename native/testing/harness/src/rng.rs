@@ -67,9 +67,12 @@ impl Rng {
     }
 }
 
-/// A seed for a run that was not given one: the clock's nanoseconds, in a form short enough to
-/// type.
+/// A seed for a run that was not given one: `FERRIC_TEST_SEED`, or else the clock's nanoseconds, in
+/// a form short enough to type.
 pub fn fresh_seed() -> u64 {
+    if let Some(seed) = ferric_test_support::from_env("FERRIC_TEST_SEED") {
+        return seed;
+    }
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Rng::new(now.as_nanos() as u64).below(1_000_000_000)
 }
