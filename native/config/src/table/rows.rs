@@ -327,7 +327,7 @@ const TLS: &[Setting] = &[
         .doc("PEM file with the server's certificate, followed by any intermediate certificates.")
         .config("tls-cert-file", Listener),
     setting("tls-key-file", File, "")
-        .doc("PEM file with the private key. RSA, RSA-PSS, ECDSA and Ed25519 are supported.")
+        .doc("PEM file with the private key. RSA, RSA-PSS, ECDSA, Ed25519 and Ed448 work.")
         .config("tls-key-file", Listener),
     setting("tls-key-file-pass", Text, "")
         .doc("Passphrase of the private key.")

@@ -85,8 +85,8 @@ fn check_match(groups: &[SlotSet], shards: &[Shard]) -> Result<(), String> {
     }
     if let Some(slots) = wanted().find(|it| groups.iter().all(|own| !it.without(own).is_empty())) {
         return Err(format!(
-            "a shard of the source has the slots {slots}, which are in several groups here. Groups \
-             cannot be merged, so use a new cluster"
+            "a shard of the source has the slots {slots}, which are in several groups here. Bring \
+             them into one with `ferricstore cluster move`, or use a new cluster"
         ));
     }
     let new = wanted().filter(|it| groups.iter().all(|own| own.first() != it.first()));
@@ -338,6 +338,6 @@ mod tests {
         };
         assert_eq!(splits(&["0-16383"]), "100-199,300-16383 200-299");
         assert_eq!(splits(&["0-99", "100-16383"]), "200-299");
-        assert!(check(&["0-49", "50-16383"]).is_err_and(|why| why.contains("cannot be merged")));
+        assert!(check(&["0-49", "50-16383"]).is_err_and(|why| why.contains("cluster move")));
     }
 }

@@ -165,7 +165,8 @@ static MERGE: &[Command] = &[
     Command {
         name: "now",
         arity: 2,
-        summary: "Looks for segments that are worth merging without waiting for the next round.",
+        summary: "Compacts all sealed segments that contain garbage, and replies when done.",
+        complexity: "O(N) with N bytes in those segments",
         of_server: true,
         ..ROW
     },
