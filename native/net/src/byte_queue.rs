@@ -72,6 +72,15 @@ impl ByteQueue {
         }
         Some(chunk)
     }
+
+    /// Moves bytes to the end of `buffer` until it has `len` of them.
+    pub(crate) fn top_up(&mut self, buffer: &mut Vec<u8>, len: usize) {
+        while buffer.len() < len && !self.is_empty() {
+            let count = self.front().len().min(len - buffer.len());
+            buffer.extend_from_slice(&self.front()[..count]);
+            self.consume(count);
+        }
+    }
 }
 
 #[cfg(test)]
@@ -92,6 +101,8 @@ mod tests {
         let mut taken = queue.front()[..7].to_vec();
         queue.consume(7);
         taken.extend(queue.pop().expect("the rest of the first chunk"));
+        queue.top_up(&mut taken, 3 * CHUNK_BYTES + 5);
+        assert_eq!(taken.len(), 3 * CHUNK_BYTES + 5);
         while !queue.is_empty() {
             let count = queue.front().len().min(999);
             taken.extend(&queue.front()[..count]);

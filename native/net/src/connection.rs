@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use ferric_resp::pool;
 use ferric_server::clients::Client;
+use ferric_server::forward::MAX_ROUND_BYTES;
 use ferric_server::{MailEvent, Next, PinnedReply, Server, Session};
 
 use crate::byte_queue::ByteQueue;
@@ -147,6 +148,15 @@ impl Connection {
             && self.held.has_room()
             && !(self.ending || self.stream.hung_up || self.has_output())
             && self.session.as_ref().is_some_and(|session| server.may_run_ahead(session))
+    }
+
+    /// Whether there is input to read for the next round while another node has the current one.
+    /// Each round takes a commit, and the socket's buffer alone holds too little to fill one.
+    pub(crate) fn gathers_round(&self) -> bool {
+        self.stream.readable
+            && !self.stream.hung_up
+            && self.backlog.len() < MAX_ROUND_BYTES
+            && self.session.as_ref().is_some_and(Session::awaits_round)
     }
 
     pub(crate) fn is_authenticated(&self) -> bool {

@@ -72,6 +72,7 @@ pub mod forward {
     pub use crate::features::forward::inbound::{Inbound, Spawn};
     pub use crate::features::forward::outbound::Outbound;
     pub use crate::features::forward::{Endpoint, HEARTBEAT_MS};
+    pub use crate::node::forward::round::MAX_ROUND_BYTES;
     pub use crate::node::forward::{Busy, Drain};
     pub use crate::state::forward::{LinkError, Wake};
 }

@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use ferric_server::forward::MAX_ROUND_BYTES;
 use ferric_server::{Next, Server};
 use mio::event::Event;
 
@@ -10,11 +11,6 @@ use crate::byte_queue::ByteQueue;
 use crate::connection::{Connection, State};
 use crate::inbox::ConnectionKey;
 use crate::relay::INTRODUCED;
-use crate::stream::ReadBuffers;
-
-/// A follower reads up to this much of a pipeline before it forwards any. A connection has one round
-/// with the leader at a time, and each takes a commit.
-const MAX_FORWARDED_READ_BYTES: usize = 256 << 10;
 
 impl EventLoop {
     pub(super) fn note_event(&mut self, event: &Event) {
@@ -61,6 +57,7 @@ impl EventLoop {
             State::Closing => self.read_ahead(key),
             // The end of the stream is only seen after the input that precedes it has been read.
             _ if connection.client.is_blocked() => self.read_ahead(key),
+            State::Waiting if connection.gathers_round() => self.read_ahead(key),
             // The wait ends without further input. Meanwhile the socket applies backpressure.
             _ => {}
         }
@@ -69,7 +66,10 @@ impl EventLoop {
     /// Executes the next chunk of input.
     fn read(&mut self, key: ConnectionKey) {
         let Some(connection) = find(&mut self.connections, key) else { return };
-        if let Some(chunk) = connection.backlog.pop() {
+        if let Some(mut chunk) = connection.backlog.pop() {
+            if self.server.forwards() {
+                connection.backlog.top_up(&mut chunk, MAX_ROUND_BYTES);
+            }
             connection.note_buffers(&self.server);
             return self.execute(key, &chunk);
         }
@@ -84,17 +84,6 @@ impl EventLoop {
             Err(_) => self.close(key),
             Ok([]) => self.schedule_if_ready(key),
             Ok(input) => match skip_introduction(&self.server, connection, input) {
-                Some(commands)
-                    if connection.stream.readable
-                        && self.server.engine().follows()
-                        && connection.is_authenticated() =>
-                {
-                    let commands = read_more(connection, commands.to_vec(), &mut buffers);
-                    match commands {
-                        Ok(commands) => self.execute(key, &commands),
-                        Err(_) => self.close(key),
-                    }
-                }
                 Some(commands) => self.execute(key, commands),
                 None => {
                     self.remove(key);
@@ -154,26 +143,13 @@ impl EventLoop {
                 true
             }
             State::Closing => stream.readable,
+            State::Waiting if connection.gathers_round() => true,
             _ => stream.readable && client.is_blocked(),
         };
         if is_ready {
             self.schedule(key);
         }
     }
-}
-
-/// Adds what else the socket has to `input`.
-fn read_more(
-    connection: &mut Connection,
-    mut input: Vec<u8>,
-    buffers: &mut ReadBuffers,
-) -> std::io::Result<Vec<u8>> {
-    let stream = &mut connection.stream;
-    // After a hang-up the next read may fail, and this input is still to be executed.
-    while stream.readable && !stream.hung_up && input.len() < MAX_FORWARDED_READ_BYTES {
-        input.extend_from_slice(stream.read(buffers)?);
-    }
-    Ok(input)
 }
 
 /// The commands in `input`. If a follower forwards this connection, they follow the line that

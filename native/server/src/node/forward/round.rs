@@ -21,7 +21,7 @@ use crate::state::blocked::Waiter;
 use crate::state::forward::wire::RemoteWatch;
 
 /// No further command joins a round of this many bytes.
-const MAX_ROUND_BYTES: usize = 256 << 10;
+pub const MAX_ROUND_BYTES: usize = 256 << 10;
 
 /// The purpose of a round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -240,6 +240,11 @@ impl Forward {
 }
 
 impl Session {
+    /// Whether its commands have been sent to other nodes, and are not all answered.
+    pub fn awaits_round(&self) -> bool {
+        self.forward.round.phase == Phase::Sent
+    }
+
     /// Begins a round on the stream, for the command that is being dispatched.
     pub(crate) fn begin_round(&mut self, purpose: Purpose, entry: &CommandEntry) {
         let tracking = self.client().tracking();
