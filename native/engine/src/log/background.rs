@@ -41,7 +41,7 @@ impl Pacer {
 struct Paced {
     log: Arc<Log>,
     file: Arc<dyn File>,
-    /// The steps are small, but follow each other at once.
+    /// The work has to catch up with the log, or something waits for it.
     is_urgent: bool,
     /// The sealed segment whose frames are read from memory while they are there.
     segment: Option<u64>,
@@ -53,8 +53,8 @@ impl Log {
             return bytes;
         }
         let step = bytes.min(STEP_BYTES);
-        let pause = self.device.pace(step as u64);
-        if !is_urgent && !self.admission.is_tight() && !self.is_stopping() {
+        let pause = self.device.pace(step as u64, is_urgent);
+        if !self.admission.is_tight() && !self.is_stopping() {
             thread::sleep(pause);
         }
         step

@@ -28,10 +28,14 @@ const AGING_DIVISOR: u32 = 256;
 const ACTIVE: Duration = Duration::from_millis(200);
 /// The period over which rates are measured.
 const WINDOW: Duration = Duration::from_secs(1);
-/// Bounds and increment of the rate of background work, in bytes per second.
+/// Bounds of the rate of background work, in bytes per second.
 const MIN_BACKGROUND_RATE: u64 = 8 << 20;
 const MAX_BACKGROUND_RATE: u64 = 256 << 20;
-const BACKGROUND_RATE_STEP: u64 = 1 << 20;
+/// That rate grows by this much in each second for which it has delayed work. A volume allows short
+/// bursts, so faster growth would be far beyond its limit when the first commit queues.
+const BACKGROUND_RATE_GROWTH: u64 = 32 << 20;
+/// With this, urgent work reads and writes at least twice as fast as the log grows.
+const URGENT_FACTOR: u64 = 4;
 /// On common volumes, operations of this average size meet both limits at once.
 const BALANCED_OPERATION_BYTES: u64 = 32 << 10;
 
@@ -155,17 +159,22 @@ impl Device {
 
     /// Accounts for a background step of `bytes`, and returns how long it should wait first. The
     /// rate falls while commits queue, but not below half of the log's own: work that frees space
-    /// or shortens recovery must keep up with it.
-    pub(super) fn pace(&self, bytes: u64) -> Duration {
+    /// or shortens recovery must keep up with it. Urgent work gets a multiple of that minimum.
+    pub(super) fn pace(&self, bytes: u64, is_urgent: bool) -> Duration {
         let now = time::now();
         let state = &mut *self.0.lock();
         state.current.operations += 1;
         state.current.bytes += bytes;
-        let rate = match state.is_queueing(state.average) {
-            true => state.background_rate / 4 * 3,
-            false => (state.background_rate + BACKGROUND_RATE_STEP).min(MAX_BACKGROUND_RATE),
+        let rate = state.background_rate;
+        let rate = if state.is_queueing(state.average) {
+            rate / 8 * 7
+        } else if state.background_due.is_some_and(|due| due > now) {
+            (rate + bytes * BACKGROUND_RATE_GROWTH / rate).min(MAX_BACKGROUND_RATE)
+        } else {
+            rate
         };
-        state.background_rate = rate.max(MIN_BACKGROUND_RATE).max(state.previous.log_bytes / 2);
+        let minimum = MIN_BACKGROUND_RATE.max(state.previous.log_bytes / 2);
+        state.background_rate = rate.max(if is_urgent { URGENT_FACTOR * minimum } else { minimum });
         // Steps that cannot wait leave only a short debt to the others.
         let due = state.background_due.map_or(now, |due| due.clamp(now, now + ACTIVE / 4));
         let takes = Duration::from_secs_f64(bytes as f64 / state.background_rate as f64);
@@ -240,12 +249,34 @@ mod tests {
     }
 
     #[test]
+    fn occasional_steps_do_not_raise_the_background_rate() {
+        let _simulation = Simulation::start(1);
+        let device = Device::default();
+        for _ in 0..20 {
+            write(&device, 256, 4096, 1_000);
+            device.pace(1 << 20, false);
+        }
+        assert_eq!(device.0.lock().background_rate, MIN_BACKGROUND_RATE);
+    }
+
+    #[test]
+    fn urgent_work_is_paced_but_outruns_the_log() {
+        let _simulation = Simulation::start(1);
+        let device = Device::default();
+        write(&device, 50, 4096, 1_000);
+        write(&device, 300, 1 << 20, 10_000);
+        device.pace(1 << 20, true);
+        let pause = device.pace(1 << 20, true);
+        assert!((4_900..=5_100).contains(&pause.as_micros()), "{pause:?}");
+    }
+
+    #[test]
     fn background_work_backs_off_while_commits_queue_but_never_stops() {
         let _simulation = Simulation::start(1);
         let device = Device::default();
         let rate_after = |micros| {
             write(&device, 50, 4096, micros);
-            (0..100).for_each(|_| thread::sleep(device.pace(256 << 10)));
+            (0..1_000).for_each(|_| thread::sleep(device.pace(256 << 10, false)));
             device.0.lock().background_rate
         };
         assert!(rate_after(1_000) > 100 << 20);

@@ -188,7 +188,7 @@ impl Writer {
         let bytes = Box::new(ZeroBytes(Arc::clone(bytes), (range.end - range.start) as usize));
         let offset = range.start - self.log.segments.start(run.segment);
         // They speed up commits, so other background work waits in their place.
-        self.log.device.pace(range.end - range.start);
+        self.log.device.pace(range.end - range.start, false);
         if let Some(queue) = queue {
             mark!("zeros are queued");
             self.zeros_from = Some(range.start);

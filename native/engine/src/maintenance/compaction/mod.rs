@@ -145,7 +145,7 @@ pub(crate) struct Plan {
     inputs: Vec<SegmentInfo>,
     /// See [`SegmentStats::pinned_from`].
     pinned_from: u64,
-    /// The round is neither limited to the rate nor paced.
+    /// The round is not limited to the rate, and yields less to commits.
     is_urgent: bool,
     /// Corrupt records that no key needs are dropped. One of them may be a tombstone, so only a
     /// manual compaction does this: it also removes the values that such a tombstone deleted.
