@@ -55,6 +55,7 @@ settings:
   FEED_RETENTION: ""
   DATA_DIR: /data
   DURABILITY: ""
+  ASYNC_DATABASES: ""
   DATABASES: ""
   SHARD_COUNT: ""
   IO: ""
@@ -86,6 +87,7 @@ settings:
   MAX_WHOLE_ELEMENTS: ""
   MAX_DATA: ""
   EVICTION_POLICY: ""
+  EVICTABLE_DATABASES: ""
   EVICTION_SAMPLES: ""
   PROTECTED_MODE: ""
   ACL_FILE: ""

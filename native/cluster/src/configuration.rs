@@ -18,9 +18,9 @@ pub const FIRST_VERSION: u32 = 1;
 pub const SECOND_VERSION: u32 = 2;
 /// The cluster version of release 34875108, which has added disk format 6, and forks.
 pub const THIRD_VERSION: u32 = 3;
-/// The highest cluster version that this build supports. It lets slots move between groups, whose
-/// records and maps earlier releases cannot read.
-pub const VERSION: u32 = 4;
+/// The highest cluster version that this build supports. It has rules for single databases, which
+/// earlier releases would not enforce. Version 4, of release 3327e68a, has let slots move.
+pub const VERSION: u32 = 5;
 /// The maximum size of a cluster, including learners.
 pub const MAX_NODES: usize = 15;
 /// The longest name or address of a node, in bytes.

@@ -240,6 +240,11 @@ impl Node {
         self.shared.is_finalized()
     }
 
+    /// See [`crate::machine::PublishedState::cluster_version`].
+    pub fn cluster_version(&self) -> u32 {
+        self.shared.cluster_version()
+    }
+
     /// See [`crate::machine::PublishedState::awaits_second_voter`].
     #[must_use]
     pub fn awaits_second_voter(&self) -> bool {

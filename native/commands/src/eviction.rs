@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use ferric_engine::{Access, Key, Order, Part, ReadError, Usage, Victim};
 use smallvec::SmallVec;
 
+use crate::database_set::DatabaseSet;
 use crate::fault::{Fault, Rerun};
 use crate::notifications::{Class, Events};
 
@@ -80,6 +81,7 @@ pub struct Eviction {
     /// Index in [`POLICIES`].
     policy: AtomicUsize,
     samples: AtomicUsize,
+    databases: DatabaseSet,
     usage: Arc<Usage>,
     /// The last eviction pass found no key to evict.
     exhausted: AtomicBool,
@@ -96,6 +98,7 @@ impl Default for Eviction {
             limit: AtomicU64::new(0),
             policy: AtomicUsize::new(POLICIES.len() - 1),
             samples: AtomicUsize::new(5),
+            databases: DatabaseSet::default(),
             usage: Arc::default(),
             exhausted: AtomicBool::new(false),
             evicted: AtomicU64::new(0),
@@ -132,6 +135,21 @@ impl Eviction {
         self.policy.store(index, Relaxed);
         self.usage.keep_frequencies(POLICIES[index].order == Some(Order::Rare));
         self.exhausted.store(false, Relaxed);
+    }
+
+    /// The policy that is in effect in a database.
+    pub fn policy_in(&self, database: u16) -> Policy {
+        if self.is_evictable(database) { self.policy() } else { NO_EVICTION }
+    }
+
+    /// `evictable-databases`; if it is empty, all are.
+    pub fn databases(&self) -> &DatabaseSet {
+        &self.databases
+    }
+
+    /// Whether the policy applies to a database.
+    pub fn is_evictable(&self, database: u16) -> bool {
+        self.databases.is_empty() || self.databases.contains(database)
     }
 
     /// Whether the policy allows any eviction.
@@ -240,7 +258,8 @@ impl Eviction {
             Order::Random => 1,
             _ => self.samples().saturating_mul(ENTRIES_PER_SAMPLE),
         };
-        let Some(victim) = access.victim(order, policy.volatile, samples)? else {
+        let is_evictable = |database| self.is_evictable(database);
+        let Some(victim) = access.victim(order, policy.volatile, samples, is_evictable)? else {
             return Ok(false);
         };
         match self.remove(access, events, &victim) {
@@ -252,7 +271,7 @@ impl Eviction {
         }
         let mut victims: SmallVec<[Victim; NAME_BATCH_SIZE]> = SmallVec::from_slice(&[victim]);
         while victims.len() < NAME_BATCH_SIZE
-            && let Some(victim) = access.victim(order, policy.volatile, samples)?
+            && let Some(victim) = access.victim(order, policy.volatile, samples, is_evictable)?
         {
             victims.push(victim);
             match access.name_of(&victim) {
@@ -289,7 +308,7 @@ impl Eviction {
             access.wait_for_missing(0);
         }
         let mut ranked = Vec::new();
-        for key in candidates {
+        for key in candidates.iter().filter(|key| self.is_evictable(key.space)) {
             let mut locked = access.acquire(key)?;
             // A key that cannot be read now is left for a later sample.
             let Ok(Some(info)) = locked.value_info(key) else { continue };

@@ -5,6 +5,7 @@
 
 pub mod arguments;
 pub mod context;
+pub mod database_set;
 pub mod eviction;
 pub mod families;
 pub mod fault;

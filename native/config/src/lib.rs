@@ -24,4 +24,4 @@ pub use environment::Environment;
 pub use setting::{Access, PREFIX, Setting};
 pub use settings::{Settings, loopback_address};
 pub use value::size::{parse_redis_size, parse_size};
-pub use value::{Kind, Value};
+pub use value::{Kind, Value, parse_databases};

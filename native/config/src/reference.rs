@@ -45,6 +45,7 @@ fn placeholder(kind: Kind) -> String {
         Kind::Addresses
         | Kind::Nodes
         | Kind::Words
+        | Kind::Databases
         | Kind::Origins
         | Kind::Headers
         | Kind::TlsProtocols => "LIST",

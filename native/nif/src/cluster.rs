@@ -192,6 +192,10 @@ impl Gate for NodeGate {
         self.0.is_finalized()
     }
 
+    fn has_version(&self, version: u32) -> bool {
+        self.0.cluster_version() >= version
+    }
+
     fn awaits_second_voter(&self) -> bool {
         self.0.awaits_second_voter()
     }

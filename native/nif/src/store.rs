@@ -25,9 +25,6 @@ use crate::cluster::{ClusterNode, DRAIN_TIMEOUT};
 use crate::waiting::WaitCondition;
 use crate::{atoms, memory, waiting};
 
-/// Time between two syncs in async mode.
-const ASYNC_INTERVAL: Duration = Duration::from_millis(100);
-
 /// How long reopening waits for other threads to release the closed engine.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(200);
 
@@ -290,7 +287,7 @@ fn compression(wanted: Atom) -> Result<Compression, Refusal> {
 fn settings(options: OpenOptions) -> Result<(Options, ServerOptions), Refusal> {
     let durability = match options.durability {
         mode if mode == atoms::quorum() => Durability::Quorum,
-        mode if mode == atoms::r#async() => Durability::Async { interval: ASYNC_INTERVAL },
+        mode if mode == atoms::r#async() => Durability::Async { interval: Durability::INTERVAL },
         _ => return Err((atoms::config(), "durability must be :quorum or :async".into())),
     };
     let s3 = options.s3.iter().map(|(name, value)| (name.as_str(), value.as_str()));

@@ -99,6 +99,11 @@ impl PublishedState {
         self.version.load(Ordering::Acquire) >= SECOND_VERSION
     }
 
+    /// The cluster version that is in effect, or 0.
+    pub fn cluster_version(&self) -> u32 {
+        self.version.load(Ordering::Acquire)
+    }
+
     /// The [tag](crate::configuration::tag_of) of the node's cluster.
     pub fn tag(&self) -> u64 {
         self.tag.load(Ordering::Acquire)

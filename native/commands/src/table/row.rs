@@ -110,6 +110,8 @@ pub enum Trait {
     HasKeyPatterns,
     /// Selects the database of the following commands.
     Selects,
+    /// May take its keys to another database or server.
+    LeavesDatabase,
     /// Watches keys for a transaction.
     Watches,
     /// Subscribes to the channels that its arguments name.

@@ -155,6 +155,9 @@ const STORAGE: &[Setting] = &[
              a majority of nodes. `async`: at once; it is synced about 0.1 s later.",
         )
         .config("appendfsync", Fixed),
+    setting("async-databases", Kind::Databases, "")
+        .doc("Databases that have the durability `async`, although the others have `quorum`.")
+        .config("async-databases", Mutable),
     setting("databases", integer(16, 10_000), "16")
         .doc("Number of databases. A store that has used more may not open with fewer.")
         .config("databases", Immutable),
@@ -288,6 +291,9 @@ const MEMORY: &[Setting] = &[
     setting("eviction-policy", POLICIES, "noeviction")
         .doc("Which keys are evicted at that limit. `noeviction` refuses writes instead.")
         .config("maxmemory-policy", Mutable),
+    setting("evictable-databases", Kind::Databases, "")
+        .doc("Databases whose keys may be evicted. Empty means all.")
+        .config("evictable-databases", Mutable),
     setting("eviction-samples", integer(1, 64), "5")
         .doc("Sample size for choosing a key to evict. More is more accurate and slower.")
         .config("maxmemory-samples", Mutable)

@@ -44,6 +44,8 @@ pub enum Kind {
     Text,
     /// Words separated by commas or spaces.
     Words,
+    /// Numbers of databases, and ranges of them.
+    Databases,
     /// The path of a directory.
     Directory,
     /// The path of a file.
@@ -99,6 +101,23 @@ pub enum Value {
     Pairs(Vec<(String, String)>),
 }
 
+/// The databases in a value of [`Kind::Databases`], in ascending order; `None` if it is invalid.
+pub fn parse_databases(text: &str) -> Option<Vec<u16>> {
+    let mut ranges = Vec::new();
+    for word in words(text) {
+        let (first, last) = word.split_once('-').unwrap_or((word, word));
+        let range = first.parse::<u16>().ok().zip(last.parse::<u16>().ok());
+        ranges.push(range.filter(|(first, last)| first <= last)?);
+    }
+    ranges.sort_unstable();
+    let mut databases: Vec<u16> = Vec::new();
+    for (first, last) in ranges {
+        let highest = databases.last().copied();
+        databases.extend((first.max(highest.unwrap_or(0))..=last).filter(|it| Some(*it) > highest));
+    }
+    Some(databases)
+}
+
 impl Kind {
     /// Parses a value in the syntax of variables, flags and configuration files.
     ///
@@ -131,6 +150,7 @@ impl Kind {
             Kind::Choice(choices) => choice(choices, &lower).map(Value::Word),
             Kind::Text => text_if(true),
             Kind::Words => Some(Value::List(words(text).map(str::to_owned).collect())),
+            Kind::Databases => text_if(parse_databases(text).is_some()),
             Kind::Directory | Kind::File => absolute(text).map(Value::Text),
             Kind::SocketPath => {
                 absolute(text).filter(|path| path.len() <= MAX_SOCKET_PATH).map(Value::Text)
@@ -185,6 +205,7 @@ impl Kind {
             Kind::Choice([others @ .., last]) => format!("{} or {last}", others.join(", ")),
             Kind::Choice([]) | Kind::Text => "text".into(),
             Kind::Words => "words separated by commas".into(),
+            Kind::Databases => "a list of databases, such as 1 or 1,4-6".into(),
             Kind::Directory => "the path of a directory".into(),
             Kind::File => "the path of a file".into(),
             Kind::SocketPath => format!("the path of a socket, of at most {MAX_SOCKET_PATH} bytes"),

@@ -24,7 +24,6 @@ use crate::format::record::frame::{self, BLOCK, Frame, Term};
 use crate::format::record::manifest::Manifest;
 use crate::format::record::{HEADER, Header, align_up, checksum};
 use crate::format::version::{Format, write_manifest};
-use crate::log::settings::Durability;
 
 /// Time between attempts to write a frame that lacked disk space or a descriptor.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -90,7 +89,11 @@ pub(crate) fn sync_here(shared: &Mutex<Committer>) -> bool {
     if !committer.waiting.is_empty() || committer.log.handover.is_stopping() {
         return false;
     }
-    if committer.should_delegate() || committer.log.is_shared() && committer.log.pacing.holds() {
+    // With deferred syncs, this thread has clients that must not wait for the disk.
+    if committer.log.defers_syncs()
+        || committer.should_delegate()
+        || committer.log.is_shared() && committer.log.pacing.holds()
+    {
         committer.log.kick_now();
         return false;
     }
@@ -161,12 +164,7 @@ impl Log {
     /// Sleeps until there is something to write; true when the log is stopping. `is_waiting` means
     /// that some frames could not be written yet.
     fn wait_for_work(&self, is_waiting: bool, last_sync: Instant) -> bool {
-        let rest = || match self.durability {
-            Durability::Quorum => None,
-            Durability::Async { interval } => {
-                Some(SyncDelay::new(interval, time::since(last_sync)))
-            }
-        };
+        let rest = || Some(SyncDelay::new(self.sync_interval()?, time::since(last_sync)));
         if is_waiting {
             // New frames cannot be written either.
             thread::park_timeout(RETRY_INTERVAL);

@@ -217,6 +217,8 @@ pub(crate) struct Log {
     space_waiters: Waiters,
     waiters_called: Arc<dyn Fn() + Send + Sync>,
     handover: Handover,
+    /// Set by the first [`Log::kick_later`]. From then on, pending writes alone start no sync.
+    defers_syncs: AtomicBool,
 }
 
 /// Whether a batch writes a page. It only moves bytes from an object to the log's buffer, so it
@@ -285,6 +287,7 @@ impl Log {
             durability_waiters: Waiters::default(),
             space_waiters: Waiters::default(),
             handover: Handover::default(),
+            defers_syncs: AtomicBool::new(false),
         }
     }
 
@@ -667,7 +670,7 @@ impl Log {
         if self.has_capacity() {
             self.longest_delayed.store(0, Ordering::Relaxed);
             self.space_waiters.release(self.durable());
-        } else if self.durability != Durability::Quorum
+        } else if self.sync_interval().is_some()
             && !self.admission.is_stuck()
             && self.undurable() > 0
         {
@@ -719,13 +722,39 @@ impl Log {
     /// Notifies the committer of new work. Called once for a batch of commands, not for each write.
     pub(crate) fn kick(&self) {
         match self.durability {
+            Durability::Quorum if self.defers_syncs() => self.kick_now(),
             Durability::Quorum => self.handover.wake(),
-            Durability::Async { .. } => {
-                let next = self.reservation.next().unwrap_or_else(|| self.lock_tail().address);
-                if next.saturating_sub(self.durable()) > ASYNC_WAKE_BYTES {
-                    self.kick_now();
-                }
-            }
+            Durability::Async { .. } => self.kick_if_much_waits(),
+        }
+    }
+
+    /// [`Log::kick`] for writes that no reply waits for, whatever the durability.
+    pub(crate) fn kick_later(&self) {
+        if self.sync_interval().is_some() {
+            return self.kick_if_much_waits();
+        }
+        self.defers_syncs.store(true, Ordering::SeqCst);
+        // The committer may be asleep without a timeout.
+        self.kick_now();
+    }
+
+    fn kick_if_much_waits(&self) {
+        let next = self.reservation.next().unwrap_or_else(|| self.lock_tail().address);
+        if next.saturating_sub(self.durable()) > ASYNC_WAKE_BYTES {
+            self.kick_now();
+        }
+    }
+
+    /// Whether writes are awaited, but not all of them.
+    pub(crate) fn defers_syncs(&self) -> bool {
+        self.defers_syncs.load(Ordering::SeqCst)
+    }
+
+    /// How long writes stay unsynced if nothing waits for them.
+    fn sync_interval(&self) -> Option<Duration> {
+        match self.durability {
+            Durability::Quorum => self.defers_syncs().then_some(Durability::INTERVAL),
+            Durability::Async { interval } => Some(interval),
         }
     }
 

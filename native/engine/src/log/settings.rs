@@ -18,6 +18,11 @@ pub enum Durability {
     },
 }
 
+impl Durability {
+    /// The usual time between two syncs of writes that no reply waits for.
+    pub const INTERVAL: Duration = Duration::from_millis(100);
+}
+
 /// See the fields of the same names in [`Options`](crate::Options).
 pub(crate) struct LogSettings {
     pub shards: u16,

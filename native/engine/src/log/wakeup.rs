@@ -75,6 +75,12 @@ impl Handover {
         self.wake();
     }
 
+    /// Clears the request of [`Handover::hurry`]. If there was one, the caller must then look for
+    /// work, and write it.
+    pub(crate) fn take_hurry(&self) -> bool {
+        self.hurry.swap(false, Ordering::AcqRel)
+    }
+
     /// Makes the committer end after the pending work.
     pub(crate) fn stop(&self) {
         self.stop.store(true, Ordering::SeqCst);
@@ -103,7 +109,7 @@ impl Handover {
             }
             // Before checking for work: a writer adds its work before it sets `hurry`, so clearing
             // the flag without seeing the work would delay that writer.
-            let hurry = self.hurry.swap(false, Ordering::AcqRel);
+            let hurry = self.take_hurry();
             let due = has_work();
             match next_step(due, hurry, rest()) {
                 Step::Work => break,

@@ -349,7 +349,8 @@ fn damaged_keys_expire_and_can_be_evicted() {
     let mut gone = BTreeSet::new();
     while engine.stats().keys > 0 {
         let give_up = |access: &mut Access<'_>| {
-            let victim = access.victim(Order::Idle, false, 16).expect("nobody else is there");
+            let victim =
+                access.victim(Order::Idle, false, 16, |_| true).expect("nobody else is there");
             let Some(name) = access.name_of(&victim.expect("there are keys"))? else {
                 return Ok(None);
             };

@@ -63,7 +63,7 @@ fn a_version_1_checkpoint_with_expiries_falls_back_to_the_records() {
         }
         // The hash whose fields expire would be the first victim if that counted as its own expiry.
         for _ in 0..20 {
-            let Ok(Some(victim)) = access.victim(Order::Due, true, 100) else { continue };
+            let Ok(Some(victim)) = access.victim(Order::Due, true, 100, |_| true) else { continue };
             let name = access.name_of(&victim).expect("in memory").expect("there");
             assert!(name.ends_with(b" expires"), "{opened}: {name:?}");
         }

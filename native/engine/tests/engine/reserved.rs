@@ -83,6 +83,6 @@ fn reserved_keys_are_neither_observed_nor_evicted() {
     assert_eq!(*listener.0.lock(), [1]);
     // Nor are its keys evicted.
     let mut access = engine.enter(NOW);
-    let victims = (0..50).map(|_| access.victim(Order::Random, false, 5).expect("free"));
+    let victims = (0..50).map(|_| access.victim(Order::Random, false, 5, |_| true).expect("free"));
     assert!(victims.flatten().all(|victim| victim.space == 1));
 }

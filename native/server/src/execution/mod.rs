@@ -1,6 +1,7 @@
 //! Layer 4: decodes, admits, routes and runs commands. It reaches handlers and features only
 //! through the [seams](crate::node::seams) that the server was opened with.
 
+mod async_databases;
 pub(crate) mod cold;
 mod executor;
 pub(crate) mod memory;

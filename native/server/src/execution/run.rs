@@ -9,6 +9,7 @@ use ferric_commands::{Args, Outcome, Prepared};
 use ferric_engine::Access;
 use ferric_resp::Encoder;
 
+use super::async_databases::stays_async;
 use crate::node::context::{Context, Invocation};
 
 /// The part of a command's context that is independent of its caller.
@@ -48,6 +49,10 @@ pub(crate) fn run_each<'c, 'e, 'a>(
     let adds_data = caller.entry.has(Flag::DenyOom);
     if !env.in_script && (adds_data || !env.access.is_in_transaction()) {
         env.access.set_adds_data(adds_data);
+    }
+    if caller.session.running.is_async {
+        caller.session.running.is_async =
+            stays_async(caller.server.config(), caller.session, caller.entry);
     }
     let (watches, session) = (&caller.server.node.watches, &*caller.session);
     if watches.are_any() {

@@ -23,7 +23,8 @@ pub fn unconfirmed_version_of(server: &Server, database: u16, name: &[u8]) -> Op
         return None;
     }
     // A read index lacks the writes that were acknowledged before they were committed.
-    let can_confirm = server.serves() || server.engine().follows() && !server.config().is_async();
+    let can_confirm =
+        server.serves() || server.engine().follows() && !server.config().is_async_in(database);
     can_confirm.then(|| local_version_of(server, database, name))?
 }
 

@@ -32,6 +32,11 @@ pub trait Gate: Send + Sync {
         false
     }
 
+    /// Whether every node that can take over supports this cluster version.
+    fn has_version(&self, _version: u32) -> bool {
+        true
+    }
+
     /// Whether this node has the only copy of the data, although the cluster should have more.
     fn awaits_second_voter(&self) -> bool {
         false
@@ -102,6 +107,8 @@ pub enum ServedBy {
     NoNode,
 }
 
+const DATABASE_RULES_VERSION: u32 = 5;
+
 struct SingleServer;
 
 impl Gate for SingleServer {
@@ -126,6 +133,15 @@ impl Server {
     pub fn set_gate(&self, gate: Arc<dyn Gate>) {
         self.node.mesh.enable();
         let _ = self.node.gates.0.set(gate);
+    }
+
+    /// Refuses settings and ACL rules for single databases while a node of an earlier release
+    /// could take over, and would not enforce them.
+    pub(crate) fn check_database_rules(&self) -> Result<(), &'static str> {
+        self.gate().has_version(DATABASE_RULES_VERSION).then_some(()).ok_or(
+            "ERR rules for single databases need cluster version 5: upgrade all nodes, and run \
+             `bin/ferricstore cluster finalize`",
+        )
     }
 
     /// The node's view of its cluster.

@@ -1,5 +1,6 @@
 //! Tests of the server as a whole. Tests of one subject are beside its code.
 
+mod cache_databases;
 mod commands;
 mod cursors;
 mod older_store;

@@ -125,6 +125,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "copy",
+        traits: &[Trait::LeavesDatabase],
         arity: -3,
         flags: &[Flag::Write, Flag::DenyOom],
         categories: &["keyspace", "write", "slow"],
@@ -137,6 +138,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "move",
+        traits: &[Trait::LeavesDatabase],
         arity: -3,
         keys: &[key(&["RW", "access", "update"])],
         summary: "Moves a key to another database.",

@@ -1,10 +1,12 @@
 //! MIGRATE.
 
+use crate::table::Trait;
 use crate::table::{Begin, Command, Find, Flag, KeySpec};
 
 /// This module's rows of the command table.
 pub static COMMANDS: &[Command] = &[Command {
     name: "migrate",
+    traits: &[Trait::LeavesDatabase],
     arity: -6,
     flags: &[Flag::Write, Flag::MovableKeys],
     categories: &["keyspace", "write", "slow", "dangerous"],

@@ -140,6 +140,8 @@ pub struct Access<'e> {
     lookahead_wait: Duration,
     depends: Lsn,
     wrote: bool,
+    /// It has written something that no reply waits for.
+    wrote_async: bool,
     missing: Missing,
     /// See [`Access::wait_for_missing`].
     fetched: WorkingSet,
@@ -189,6 +191,7 @@ impl<'e> Access<'e> {
             lookahead_wait: Duration::ZERO,
             depends: 0,
             wrote: false,
+            wrote_async: false,
             missing: Missing::default(),
             fetched: WorkingSet::default(),
             blocking: false,
@@ -322,6 +325,18 @@ impl<'e> Access<'e> {
         is_stuck
     }
 
+    /// The state to pass to [`Access::make_async`].
+    pub fn earlier_commands(&self) -> EarlierCommands {
+        EarlierCommands { depends: self.depends, wrote: self.wrote }
+    }
+
+    /// Treats all reads and writes since `earlier` as [`crate::Durability::Async`] does: the
+    /// replies do not wait for them, and they start no sync at once.
+    pub fn make_async(&mut self, earlier: EarlierCommands) {
+        self.depends = earlier.depends;
+        self.wrote_async |= std::mem::replace(&mut self.wrote, earlier.wrote);
+    }
+
     /// Counts a hit in the read cache, so that the record stays cached.
     #[inline]
     fn count_read(&self, address: u64) {
@@ -352,9 +367,12 @@ impl Drop for Access<'_> {
         self.release_kept();
         if self.wrote {
             self.core.log.note_writer();
-            if !self.commits {
+            if !self.commits || self.core.log.defers_syncs() {
                 self.core.log.kick();
             }
+        }
+        if self.wrote_async {
+            self.core.log.kick_later();
         }
         if self.uses > 0 {
             self.core.collections.objects().uses.fetch_add(self.uses, Ordering::Relaxed);

@@ -61,9 +61,9 @@ impl Access<'_> {
             && !self.core.awaits_collection()
     }
 
-    /// The best victim among about `samples` entries of each key space except the reserved one, all
-    /// from one shard. With `expiring`, only keys that were given an expiry count. `None` if there
-    /// are none.
+    /// The best victim among about `samples` entries of each key space that `is_evictable`, which
+    /// the reserved one never is, all from one shard. With `expiring`, only keys that were given an
+    /// expiry count. `None` if there are none.
     ///
     /// # Errors
     /// A shard stayed locked past the timeout, or keys with an expiry are so rare that this sample
@@ -73,6 +73,7 @@ impl Access<'_> {
         order: Order,
         expiring: bool,
         samples: usize,
+        is_evictable: impl Fn(u16) -> bool,
     ) -> Result<Option<Victim>, Contended> {
         self.release_kept();
         let (core, now_s) = (self.core, self.now_s);
@@ -82,7 +83,7 @@ impl Access<'_> {
             let mut best: Option<(u32, Victim)> = None;
             let shard = self.wait_for(number as u16)?;
             for (space, part) in (0..core.reserved_space()).zip(&shard.spaces) {
-                if expiring && part.ends.given == 0 {
+                if expiring && part.ends.given == 0 || !is_evictable(space) {
                     continue;
                 }
                 missed |= part.index.len() > 0;

@@ -38,6 +38,13 @@ fn swapdb(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let first = int(args[1]).ok_or(Fault::error("ERR invalid first DB index"))?;
     let second = int(args[2]).ok_or(Fault::error("ERR invalid second DB index"))?;
     let (first, second) = (database(ctx, first)?, database(ctx, second)?);
+    // A replayed swap has happened already, and later commands rely on it.
+    if !ctx.caller.server.config().treats_alike(first, second) && !ctx.caller.session.is_replaying()
+    {
+        return Err(Fault::error(
+            "ERR only one of these databases is in evictable-databases or async-databases",
+        ));
+    }
     if first != second {
         ctx.access.swap(first, second)?;
         ctx.events.note_rearranged();

@@ -194,7 +194,8 @@ fn memory(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.bytes("total_system_memory", process.machine);
     let eviction = ctx.caller.server.config().eviction();
     text.bytes("maxmemory", eviction.limit());
-    text.field("maxmemory_policy", eviction.policy().name);
+    // Job queues read this, and warn unless it is `noeviction`.
+    text.field("maxmemory_policy", eviction.policy_in(ctx.db).name);
 }
 
 fn persistence(text: &mut Text, ctx: &mut Context<'_, '_>) {

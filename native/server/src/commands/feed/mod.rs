@@ -36,7 +36,9 @@ impl Cursor {
         let (signer, engine) = (Signer::of(server.engine()), server.engine());
         if text == NOW {
             // Writes that have been acknowledged are before the cursor, even if not yet synced.
-            let after = if server.config().is_async() { engine.written() } else { 0 };
+            let is_async =
+                server.config().is_async() || !server.config().async_databases().is_empty();
+            let after = if is_async { engine.written() } else { 0 };
             let position = engine.feed_position(after, ctx.long).map_err(fault_of)?;
             return Ok(Cursor { timeline: signer.timeline, owes_sync: false, position });
         }

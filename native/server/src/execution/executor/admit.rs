@@ -2,6 +2,7 @@
 
 use ferric_commands::eviction::EvictionOutcome;
 use ferric_commands::table::{self, CommandEntry, Flag, Trait};
+use ferric_engine::EarlierCommands;
 use ferric_resp::Protocol;
 
 use super::batch::Batch;
@@ -31,17 +32,22 @@ impl Batch<'_> {
         }
         self.access.keep_locked(false);
         let eviction = self.server.config().eviction();
+        let earlier = self.access.earlier_commands();
         let outcome = eviction.evict(&mut self.access, &self.events, self.long);
-        self.report_evictions();
+        self.report_evictions(earlier);
         outcome != EvictionOutcome::Cold || self.long
     }
 
-    fn report_evictions(&mut self) {
+    fn report_evictions(&mut self, earlier: EarlierCommands) {
         if self.access.has_changed() || !self.events.is_empty() {
             self.propagate_changes(None);
             // Keys that the client tracks may have been evicted. It gets those invalidations before
             // the reply.
             self.take_mail(usize::MAX);
+        }
+        // A later command that misses an evicted key depends on the eviction by itself.
+        if self.server.config().async_databases().contains(self.session.db()) {
+            self.make_async(earlier);
         }
     }
 
@@ -49,11 +55,12 @@ impl Batch<'_> {
     /// for [`Batch::admit`], because other errors take precedence.
     #[cold]
     pub(super) fn admit_write(&mut self, args: Args<'_>) -> Option<Next> {
+        let earlier = self.access.earlier_commands();
         let Batch { server, session, access, events, long, .. } = self;
         let request = WriteRequest { args, access, events: Some(events), long: *long };
         let admission = (server.node.seams.admit_write)(server, session, request);
         self.access.keep_locked(false);
-        self.report_evictions();
+        self.report_evictions(earlier);
         match admission {
             Admission::Admit => self.write_refusal = None,
             Admission::Refuse(text) => self.write_refusal = Some(text),

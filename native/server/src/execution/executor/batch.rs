@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ferric_commands::notifications::Events;
 use ferric_commands::table::{CommandEntry, Flag, Trait};
-use ferric_engine::{Access, Key, Lsn};
+use ferric_engine::{Access, EarlierCommands, Key, Lsn};
 use ferric_resp::{ArgSlices, Encoder, Feed, Limits, Step};
 
 use super::limits::{
@@ -50,6 +50,8 @@ pub(super) struct Batch<'c> {
     pub(super) served: Lsn,
     /// The batch may have published messages that are held until its commit.
     pub(super) has_held_messages: bool,
+    /// The log position that such messages may wait for, although the replies do not.
+    async_position: Lsn,
     /// Why the store accepts no writes, if it does not.
     pub(super) failure: Option<String>,
     /// Auditing is enabled.
@@ -138,6 +140,7 @@ impl<'c> Batch<'c> {
             sync: false,
             served: 0,
             has_held_messages: false,
+            async_position: 0,
             routes,
             leads,
             groups: groups.as_deref(),
@@ -347,7 +350,7 @@ impl<'c> Batch<'c> {
             self.session.client().mailbox().notify(MailEvent::Arrived);
         }
         if self.has_held_messages {
-            self.server.release_messages_at(self.access.depends_on());
+            self.server.release_messages_at(self.access.depends_on().max(self.async_position));
         }
         let (commands, took) = self.meter.finish();
         if self.reply.is_overflown() {
@@ -380,6 +383,14 @@ impl<'c> Batch<'c> {
         let value = value.expect("a gap is left only for a pinned value");
         server.stats().sent(value.bytes().len());
         Some(PinnedReply { at, value })
+    }
+
+    /// Keeps the replies from waiting for what has been done since `earlier`.
+    pub(super) fn make_async(&mut self, earlier: EarlierCommands) {
+        if !self.sync {
+            self.async_position = self.async_position.max(self.access.depends_on());
+            self.access.make_async(earlier);
+        }
     }
 
     /// Whether replies wait for the disk.

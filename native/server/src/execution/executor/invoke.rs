@@ -12,6 +12,7 @@ use super::{Ran, reads};
 use crate::base::control::Control;
 use crate::base::errors::OwnError;
 use crate::base::progress::Next;
+use crate::execution::async_databases::stays_async;
 use crate::execution::run::{ExecutionEnv, run_each};
 use crate::node::context::{Args, Fault, Invocation, Outcome, Rerun};
 use crate::state::refusal::{self, Refusal};
@@ -64,6 +65,9 @@ impl<'c> Batch<'c> {
         let (mut outcome, mut control) = (Err(Fault::Rerun(Rerun::Long)), None);
         let read = matches!(self.reading, reads::Reading::Here(_))
             .then(|| self.access.begin_follower_read());
+        let is_async = stays_async(self.server.config(), self.session, entry) && read.is_none();
+        self.session.running.is_async = is_async;
+        let before_async = is_async.then(|| self.access.earlier_commands());
         let earlier = self.full.then(|| self.begin_on_full_disk(entry)).flatten();
         // Even on a thread that may block, most commands are short. Only those that ask for it get
         // snapshots of what they read.
@@ -84,6 +88,9 @@ impl<'c> Batch<'c> {
         }
         if let Some(earlier) = earlier {
             outcome = self.end_on_full_disk(earlier, outcome);
+        }
+        if let Some(earlier) = before_async.filter(|_| self.session.running.is_async) {
+            self.make_async(earlier);
         }
         self.succeeded = outcome.is_ok().then_some(entry);
         let ran = match outcome {

@@ -108,7 +108,7 @@ impl Batch<'_> {
             && session.forward.unverified.is_none()
             && !session.is_replaying()
             // A read index lacks the writes that were acknowledged before they were committed.
-            && (!config.is_async() || config.tunables().read_staleness_ms.get() > 0)
+            && (!config.is_async_in(session.db()) || config.tunables().read_staleness_ms.get() > 0)
     }
 
     /// Whether bounded staleness allows a read without a barrier.

@@ -197,7 +197,7 @@ impl Batch<'_> {
     }
 
     fn note_write(&mut self, entry: &CommandEntry) {
-        if self.server.config().is_async() {
+        if self.server.config().is_async_in(self.session.db()) {
             let group = self.foreign_target();
             self.session.forward.followed(group).has_written |=
                 has_effects(entry) || entry.is(Trait::RunsTransaction);
@@ -491,7 +491,8 @@ impl Batch<'_> {
         {
             let group = self.foreign_target();
             self.session.follow_leader(self.server, group, link.leadership());
-            self.session.forward.followed(group).has_written |= self.server.config().is_async();
+            self.session.forward.followed(group).has_written |=
+                self.server.config().is_async_in(self.session.db());
             self.bind(link);
             self.session.forward.gather();
         }

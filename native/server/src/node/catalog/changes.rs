@@ -104,6 +104,9 @@ fn note_saved(server: &Server, wanted: fn(&[u8]) -> bool) {
 /// `CONFIG SET` of parameters that have been validated.
 pub(crate) fn set_parameters(ctx: &mut Context<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Outcome {
     let (server, config) = (ctx.caller.server, ctx.caller.server.config());
+    if config.names_databases(pairs).map_err(|why| format!("ERR {why}").into_bytes())? {
+        server.check_database_rules().map_err(Fault::error)?;
+    }
     let cluster_wide =
         |name| table::parameter(name).map(|it| it.1).filter(|it| it.is_cluster_wide());
     let (shared, local): (Vec<_>, Vec<_>) =

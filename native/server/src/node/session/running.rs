@@ -39,6 +39,8 @@ pub(crate) struct Running {
     pub(crate) sent_keys: Option<Box<Migration>>,
     /// The export to a file that the command waits for.
     pub(crate) export: Option<Transfer>,
+    /// So far, the command has used only `async-databases`.
+    pub(crate) is_async: bool,
     /// Set by ONCE around a blocking command.
     pub(crate) once: once::Wait,
     /// The MONITOR lines of nested commands.

@@ -4,13 +4,14 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use ferric_commands::database_set::DatabaseSet;
 use ferric_commands::eviction::POLICIES;
 use ferric_commands::notifications::EventFilter;
 use ferric_config::parse_redis_size;
 use ferric_values::numbers::{parse_f64, parse_i64};
 
-use super::Config;
 use super::source::SourceSettings;
+use super::{Config, databases};
 use crate::state::clients::output_limits::OutputLimits;
 
 /// Where the value of a parameter lives.
@@ -108,6 +109,14 @@ pub(crate) fn of(parameter: &str) -> Option<Binding> {
         "zset-max-listpack-entries" => limit!(thresholds.zset_max_entries),
         "zset-max-listpack-value" => limit!(thresholds.zset_max_value),
 
+        "async-databases" => Text(
+            |c| c.async_databases().text().into(),
+            |list| database_list(list, Config::async_databases),
+        ),
+        "evictable-databases" => Text(
+            |c| c.eviction().databases().text().into(),
+            |list| database_list(list, |c| c.eviction().databases()),
+        ),
         "client-output-buffer-limit" => Text(|c| c.output_limits().text().into(), output_limits),
         "latency-tracking-info-percentiles" => Text(show_percentiles, percentiles),
         "masterauth" => Text(|_| Vec::new(), |word| source(word, |it| &mut it.login[1])),
@@ -156,6 +165,11 @@ fn password(value: &[u8]) -> Result<Change, String> {
 fn source(value: &[u8], field: fn(&mut SourceSettings) -> &mut Vec<u8>) -> Result<Change, String> {
     let value = value.to_vec();
     Ok(Box::new(move |config| *field(&mut config.source.write()) = value))
+}
+
+fn database_list(value: &[u8], set: fn(&Config) -> &DatabaseSet) -> Result<Change, String> {
+    let databases = databases::parse(value)?;
+    Ok(Box::new(move |config| set(config).set(&databases)))
 }
 
 fn events(value: &[u8]) -> Result<Change, String> {

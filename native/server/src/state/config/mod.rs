@@ -5,6 +5,7 @@
 
 pub(crate) mod bindings;
 mod cluster_wide;
+mod databases;
 mod password;
 mod rewrite;
 mod saved;
@@ -17,6 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::time::Duration;
 
 use ferric_commands::RedisVersion;
+use ferric_commands::database_set::DatabaseSet;
 use ferric_commands::eviction::Eviction;
 use ferric_commands::limits::Limits;
 use ferric_commands::notifications::EventFilter;
@@ -53,6 +55,7 @@ pub struct Config {
     limits: Limits,
     tunables: Tunables,
     events: EventFilter,
+    async_databases: DatabaseSet,
     max_tracked: AtomicUsize,
     /// The parameters that the server was started with, and later changes to the listeners.
     given: RwLock<Vec<(String, String)>>,
@@ -83,6 +86,7 @@ impl Config {
             limits: Limits::new(options.databases),
             tunables: Tunables::default(),
             events: EventFilter::default(),
+            async_databases: DatabaseSet::default(),
             max_tracked: AtomicUsize::default(),
             given: RwLock::new(options.parameters.clone()),
             fixed: options,
@@ -120,7 +124,8 @@ impl Config {
         let given = self.fixed.parameters.iter().filter(|(name, _)| is_mutable(name));
         let pairs: Vec<_> =
             given.map(|(name, value)| (name.as_bytes(), value.as_bytes())).collect();
-        self.set(&pairs).map_err(|line| String::from_utf8_lossy(&line).into_owned())
+        self.set(&pairs).map_err(|line| String::from_utf8_lossy(&line).into_owned())?;
+        self.names_databases(&pairs).map(drop)
     }
 
     /// Maximum number of connections.
@@ -356,6 +361,8 @@ mod tests {
             let mut candidates = vec!["2097152", "77", "2", "no", "yes"];
             if let Kind::Choice(choices) = setting.parameter_kind {
                 candidates = choices.to_vec();
+            } else if setting.parameter_kind == Kind::Databases {
+                candidates = vec!["1,2"];
             }
             let is_valid = |it: &&str| setting.parameter_kind.parse_redis(it.as_bytes()).is_ok();
             let new = candidates.into_iter().filter(is_valid).find(|it| *it != before).expect(name);

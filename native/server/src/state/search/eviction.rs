@@ -73,6 +73,7 @@ impl Search {
         let registry = self.registry.load_full();
         let indexes = || registry.live().filter(|live| !live.is_in_build());
         let (mut documents, busy) = (0, || Fault::Rerun(Rerun::Contended));
+        let mut evictable = 0;
         let deadline = || time::now() + INDEX_TIMEOUT;
         // Earlier deletions count only once the indexes have read them.
         for live in indexes() {
@@ -86,6 +87,9 @@ impl Search {
                 }
             }
             documents += contents.index.key_count();
+            if eviction.is_evictable(live.db) {
+                evictable += contents.index.key_count();
+            }
         }
         self.memory.publish(engine);
         let document_bytes = (self.memory.bytes() / documents.max(1) as u64).max(1);
@@ -95,9 +99,9 @@ impl Search {
         }
         let wanted = count as usize * eviction.samples() * CANDIDATES_PER_SAMPLE;
         let mut candidates: Vec<(u16, Arc<[u8]>)> = Vec::new();
-        for live in indexes() {
+        for live in indexes().filter(|live| eviction.is_evictable(live.db)) {
             let contents = live.read_contents(access, deadline()).ok_or_else(busy)?;
-            let share = (wanted * contents.index.key_count()).div_ceil(documents.max(1));
+            let share = (wanted * contents.index.key_count()).div_ceil(evictable.max(1));
             let keys = contents.index.sample_keys(share, eviction.is_volatile());
             candidates.extend(keys.into_iter().map(|key| (live.db, key)));
         }

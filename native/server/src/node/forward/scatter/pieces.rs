@@ -224,7 +224,7 @@ impl Scatter {
             pieces.iter().for_each(|piece| piece.encode(round, &mut commands));
             let writes =
                 |it: &Piece| round.commands.get(it.command).is_some_and(|it| has_effects(it.0));
-            if server.config().is_async() && pieces.iter().any(writes) {
+            if server.config().is_async_in(session.db()) && pieces.iter().any(writes) {
                 session.forward.followed(id).has_written = true;
             }
             let mut stream = session.stream_on(link);
