@@ -12,8 +12,9 @@ from typing import NamedTuple
 import tables
 from disks import new_disk, run
 from rows import ROWS, SETS, Row, Run, half_capacity, measure
-from systems import BareLog, Redis, Release, System, round_trip_ms
+from systems import AsyncRelease, BareLog, Redis, Release, System, round_trip_ms
 
+ASYNC = "async"
 BARE_LOG = "bare log"
 REDIS = "Redis"
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -84,6 +85,8 @@ def start_systems(
     for name, program in ((tables.OURS, options.server), ("baseline", options.baseline)):
         if program:
             systems[name] = Release(cleanup, options, program, layout.nodes, layout.is_delayed)
+    if any(row.is_cache for row in rows):
+        systems[ASYNC] = AsyncRelease(cleanup, options, options.server, 1, is_delayed=False)
     if not options.no_peers:
         systems[REDIS] = Redis(cleanup, options)
         if layout.nodes == 1 and set(rows) & set(SETS):
@@ -94,7 +97,9 @@ def start_systems(
 
 
 def takes_part(name: str, row: Row) -> bool:
-    return {BARE_LOG: row in SETS, REDIS: not row.needs_cluster()}.get(name, True)
+    if row.is_cache:
+        return name in (tables.OURS, ASYNC)
+    return {ASYNC: False, BARE_LOG: row in SETS, REDIS: not row.needs_cluster()}.get(name, True)
 
 
 def compare(options: Namespace, layout: Layout, rows: list[Row]) -> None:
@@ -145,7 +150,7 @@ def stop(number: int, _frame: object) -> None:
 
 
 def select(options: Namespace, layout: Layout) -> list[Row]:
-    rows = [row for row in ROWS if layout.nodes > 1 or not row.needs_cluster()]
+    rows = [row for row in ROWS if not (row.is_cache if layout.nodes > 1 else row.needs_cluster())]
     return [row for row in rows if options.only.search(f"{layout.name}: {row.name}")]
 
 

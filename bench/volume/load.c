@@ -117,8 +117,15 @@ static void watch(int poller, int descriptor, struct connection *connection) {
   checked(epoll_ctl(poller, EPOLL_CTL_ADD, descriptor, &event), "epoll_ctl");
 }
 
+static void select_database(int socket, int database) {
+  char reply[REPLY_BYTES] = {0};
+  checked(dprintf(socket, "SELECT %d\r\n", database), "send");
+  checked(recv(socket, reply, sizeof reply, MSG_WAITALL), "recv");
+  if (memcmp(reply, REPLY, sizeof reply)) errx(1, "the server has refused SELECT");
+}
+
 int main(int count, char **words) {
-  if (count != 7) errx(2, "usage: load PORT CLIENTS DEPTH VALUE_BYTES RATE REQUESTS");
+  if (count != 8) errx(2, "usage: load PORT CLIENTS DEPTH VALUE_BYTES RATE REQUESTS DATABASE");
   int clients = atoi(words[2]);
   depth = atoi(words[3]);
   value_bytes = atoi(words[4]);
@@ -132,6 +139,7 @@ int main(int count, char **words) {
   struct connection *connections = allocate(clients * sizeof *connections);
   for (struct connection *each = connections; each < connections + clients; each++) {
     each->socket = checked(connect_to(atoi(words[1])), "connect");
+    if (atoi(words[7])) select_database(each->socket, atoi(words[7]));
     each->started_ns = allocate(depth * sizeof(int64_t));
     each->output = allocate(depth * (MAX_HEADER_BYTES + value_bytes));
     watch(poller, each->socket, each);

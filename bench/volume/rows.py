@@ -5,7 +5,7 @@ import subprocess
 import time
 from argparse import Namespace
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from typing import Literal
 
@@ -18,6 +18,7 @@ WARM_UP_S = 0.2
 CAPACITY_S = 1
 BULK_REQUESTS = 70_000
 AFTER_BULK_S = 2
+QUEUE_RATE = 500
 
 
 @dataclass(frozen=True)
@@ -28,6 +29,8 @@ class Row:
     value_bytes: int = 100
     is_half_load: bool = False
     is_forwarded: bool = False
+    # The load goes to an async database, beside synced writes to another.
+    is_cache: bool = False
     # Each begins with a bulk load.
     event: Literal["bulk", "compaction", "snapshot"] | None = None
 
@@ -46,7 +49,10 @@ ROWS = [
     Row("1 KB c1 follower", 1, 800, 1000, is_forwarded=True),
     Row("half load compaction", 50, 1000, is_half_load=True, event="compaction"),
     Row("half load snapshot", 50, 1000, is_half_load=True, event="snapshot"),
+    Row("cache c50", 50, is_cache=True),
+    Row("cache c50 pipelined", 50, 16, is_cache=True),
 ]
+QUEUE = Row("queue", 4, 1000)
 
 
 @contextmanager
@@ -55,7 +61,7 @@ def load(
 ) -> Iterator[Run]:
     """Lasts for the block, or for `requests`. The result is filled in afterwards."""
     words = [options.directory / "load", port, row.clients, row.depth, row.value_bytes]
-    command = list(map(str, [*words, rate, requests]))
+    command = list(map(str, [*words, rate, requests, int(row.is_cache)]))
     result: Run = {}
     with subprocess.Popen(command, 0, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as client:
         try:
@@ -77,6 +83,8 @@ def half_capacity(options: Namespace, system: System) -> float:
 
 def measure(options: Namespace, system: System, row: Row, rate: float) -> Run:
     node = system.node(row.is_forwarded)
+    if row.is_cache:
+        node.client()("CONFIG", "SET", "async-databases", 1)
     if row.event:
         with load(options, node.port, PIPELINED, requests=BULK_REQUESTS):
             pass
@@ -89,7 +97,8 @@ def measure(options: Namespace, system: System, row: Row, rate: float) -> Run:
         system.empty_follower()
 
     before = system.counters()
-    with load(options, node.port, row, rate) as result:
+    queue = load(options, node.port, QUEUE, QUEUE_RATE) if row.is_cache else nullcontext({})
+    with queue as queued, load(options, node.port, row, rate) as result:
         if row.event == "compaction":
             node.client()("BGREWRITEAOF")
         time.sleep(AFTER_BULK_S if row.event == "bulk" else options.seconds)
@@ -97,6 +106,7 @@ def measure(options: Namespace, system: System, row: Row, rate: float) -> Run:
             system.await_compaction()
         elif row.event == "snapshot":
             system.await_ready()
+    result["queue_p99"] = queued.get("p99", 0)
     for name, value in system.counters().items():
         result[name] = (value - before[name]) / result["requests"]
     return result

@@ -119,6 +119,8 @@ def leads(node: Process) -> bool:
 
 
 class Release(System):
+    durability = "quorum"
+
     def __init__(
         self, cleanup: ExitStack, options: Namespace, program: Path, nodes: int, is_delayed: bool
     ) -> None:
@@ -126,7 +128,7 @@ class Release(System):
         for disk in self.disks:
             # The log and temporary files go beside the mount point, not on the volume.
             settings = {"data_dir": disk.path / "data", "health_port": free_port()}
-            self.nodes.append(Server(program, disk.path, durability="quorum", **settings))
+            self.nodes.append(Server(program, disk.path, durability=self.durability, **settings))
         if nodes > 1:
             self.link(lambda port: start_proxy(cleanup, options, port) if is_delayed else port)
         launch(cleanup, *self.nodes)
@@ -151,6 +153,10 @@ class Release(System):
         shutil.rmtree(node.env["FERRICSTORE_DATA_DIR"])
         node.launch()
         wait_until("the empty node has booted", partial(is_healthy, node, "live"))
+
+
+class AsyncRelease(Release):
+    durability = "async"
 
 
 class Redis(System):

@@ -56,6 +56,9 @@ def quotients(results: Results, commit_ms: float) -> Iterator[tuple[Row, str, li
         steady = next((each for each in SETS if each.clients == row.clients), None)
         if row == SETS[0]:
             yield row, f"p50 / {commit_ms:.2f} ms", [run["p50"] / commit_ms for run in runs]
+        elif row.is_cache:
+            label = f"p99 of the synced writes / {commit_ms:.2f} ms"
+            yield row, label, [run["queue_p99"] / commit_ms for run in runs]
         elif row.is_half_load:
             yield row, "p99.9 / p50", [run["p999"] / run["p50"] for run in runs]
         elif row.event == "bulk" and steady in rates:
