@@ -108,7 +108,8 @@ fn saved_output(name: &str) -> Result<String, String> {
 
 fn measure(arguments: &str, peers: &str) -> Result<(), Failure> {
     let mut command = Command::new("scripts/bench");
-    command.args(arguments.split(' ')).stderr(Stdio::inherit());
+    // The quotes are for a reader's shell.
+    command.args(arguments.split(' ').map(|word| word.trim_matches('\''))).stderr(Stdio::inherit());
     if arguments.split(' ').next().is_some_and(|name| WITH_PEERS.contains(&name)) {
         command.args(["--peers", peers]);
     }
