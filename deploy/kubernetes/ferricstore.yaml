@@ -118,6 +118,14 @@ spec:
                 matchLabels:
                   app.kubernetes.io/name: ferricstore
                   app.kubernetes.io/instance: "ferricstore"
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: ferricstore
+              app.kubernetes.io/instance: "ferricstore"
       containers:
         - name: ferricstore
           image: "ferricstore:0.4.0"
@@ -134,6 +142,9 @@ spec:
             - { name: FERRICSTORE_HEALTH_PORT, value: "6380" }
             - { name: FERRICSTORE_PORT, value: "6379" }
             - { name: FERRICSTORE_SENTINEL_DATA_PORT, value: "6383" }
+            # Kubernetes copies this label from the machine, by default from version 1.35 on.
+            - name: FERRICSTORE_AVAILABILITY_ZONE
+              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
             - name: FERRICSTORE_CLUSTER_BOOTSTRAP
               valueFrom: { configMapKeyRef: { name: ferricstore-groups, key: bootstrap, optional: true } }
             - name: POD_NAME
@@ -177,7 +188,9 @@ spec:
       volumes:
         - { name: tmp, emptyDir: {} }
   volumeClaimTemplates:
-    - metadata:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]

@@ -216,6 +216,23 @@ groups:
           description: >-
             `ferricstore cluster status` says why. Do not stop another node until this one is ready.
 
+      - alert: FerricStoreWrongData
+        expr: ferricstore_cluster_faults{kind="wrong_data"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: A node of this group runs on data that is not the group's.
+          description: "`ferricstore cluster status` on this node names it, and the remedy."
+
+      - alert: FerricStoreZoneMajority
+        expr: ferricstore_cluster_faults{kind="zone_majority"} > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: The loss of one zone would leave this group without a majority.
+          description: >-
+            Spread its voters over three zones. `ferricstore cluster status` shows where they are.
+
       - alert: FerricStoreSlowSync
         expr: >-
           rate(ferricstore_cluster_sync_seconds_sum[5m])

@@ -28,6 +28,19 @@ tests:
         exp_samples:
           - { labels: '{alertname="FerricStoreValueOverBudget", instance="large"}', value: 1 }
 
+  - name: a majority in one zone alerts unless it only lasts while a node is moved
+    interval: 1m
+    input_series:
+      - { series: 'ferricstore_cluster_faults{instance="moved", kind="zone_majority"}', values: 1x20 0x50 }
+      - { series: 'ferricstore_cluster_faults{instance="crowded", kind="zone_majority"}', values: 1x70 }
+      - { series: 'ferricstore_cluster_faults{instance="restored", kind="wrong_data"}', values: 1x70 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (max_over_time(ALERTS{alertstate="firing"}[70m]))
+        eval_time: 70m
+        exp_samples:
+          - { labels: '{alertname="FerricStoreZoneMajority", instance="crowded"}', value: 1 }
+          - { labels: '{alertname="FerricStoreWrongData", instance="restored"}', value: 1 }
+
   - name: corruption alerts unless it is repaired soon
     interval: 1m
     input_series:

@@ -202,9 +202,12 @@ defmodule FerricStore.Cluster do
   @spec strict(boolean(), keyword()) :: outcome()
   defdelegate strict(on?, options \\ []), to: Split
 
-  @doc "Returns each group's slots, keys, bytes, members and leader. `nil` on a single server."
-  @spec groups() :: [Groups.summary()] | nil
-  defdelegate groups(), to: Groups, as: :summaries
+  @doc """
+  Returns each group's slots, keys, bytes, members and leader, the state of its `:nodes`, and its
+  `:tolerated_failures`. `nil` on a single server.
+  """
+  @spec groups() :: [map()] | nil
+  defdelegate groups(), to: Report
 
   @doc """
   Tells the groups of each other after a restore, given any node of another group. If they know this

@@ -76,6 +76,25 @@ class Names(unittest.TestCase):
         self.assertEqual(names, {"no", "no-nodes"})
 
 
+class Zones(unittest.TestCase):
+    def test_each_group_is_spread_by_itself_and_needs_no_zones(self):
+        for item in stateful_sets(render("{groups: 2, zoneSpread: null}")):
+            [rule] = pod([item])["spec"]["topologySpreadConstraints"]
+            self.assertEqual(rule["labelSelector"], item["spec"]["selector"])
+            self.assertEqual(rule["whenUnsatisfiable"], "ScheduleAnyway")
+
+    def test_spreading_can_be_required_or_left_out(self):
+        [rule] = pod(render("zoneSpread: required"))["spec"]["topologySpreadConstraints"]
+        self.assertEqual((rule["whenUnsatisfiable"], rule["minDomains"]), ("DoNotSchedule", 3))
+        self.assertNotIn("topologySpreadConstraints", pod(render("zoneSpread: none"))["spec"])
+        self.assertRaisesRegex(ValueError, "zoneSpread must be", render, "zoneSpread: false")
+
+    def test_a_given_zone_replaces_that_of_the_machine(self):
+        variables = container(render("settings: {AVAILABILITY_ZONE: east}"))["env"]
+        zones = [it.get("value") for it in variables if "AVAILABILITY_ZONE" in it["name"]]
+        self.assertEqual(zones, ["east"])
+
+
 class Values(unittest.TestCase):
     def test_values_reach_the_server_unchanged(self):
         objects = render(r"""

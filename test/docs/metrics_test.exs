@@ -36,7 +36,8 @@ defmodule FerricStore.Docs.MetricsTest do
         IO.iodata_to_binary([
           Metrics.render(%{Store.stats(store) | cloud_tier: %{state: "ok", numbers: []}}),
           Metrics.hot_cache(HotCache.figures(store)),
-          Metrics.cluster(@leader)
+          Metrics.cluster(@leader),
+          Metrics.health(%{tolerated_failures: 1, faults: []})
         ])
       )
 

@@ -18,7 +18,7 @@ defmodule FerricStore.ClusterOperationsTest do
       max_cluster_version: 3,
       finalized: true,
       version: "1.0",
-      standing: :seeking,
+      standing: :follower,
       leader: nil,
       term: 2,
       last: 9,
@@ -113,6 +113,14 @@ defmodule FerricStore.ClusterOperationsTest do
            a     follower  1.0      0a1b2c3d  5      4    full     1.5 ms  #{silent}
            b     leader    1.0      -         9      -    healthy  1.5 ms  ready
            c     unknown   -        -         -      4    -        -       UNREACHABLE: refused
+           this cluster tolerates no more failures
+
+           faults:
+           - a: its disk is full
+             next: enlarge its volume, or delete keys
+           - c: UNREACHABLE: refused
+             next: start it; if its data is lost, start it with an empty directory and \
+           run `cluster replace c` on b
            """
 
     assert Enum.map(Report.summarize(overview).nodes, & &1.commit) == ["0a1b2c3d", nil, nil]

@@ -35,7 +35,11 @@ defmodule FerricStore.DeployTest do
     served =
       found(
         ~r/^(ferricstore_\w+)/m,
-        to_string([Metrics.render(FerricStore.Store.stats(store)), Metrics.cluster(cluster)])
+        to_string([
+          Metrics.render(FerricStore.Store.stats(store)),
+          Metrics.cluster(cluster),
+          Metrics.health(%{tolerated_failures: 1, faults: []})
+        ])
       )
 
     for file <- ~w(rules.yml grafana.json) do

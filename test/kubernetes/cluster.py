@@ -25,6 +25,7 @@ SERVICES = "10.89.0.0/24"
 # A rollout of three pods is one command.
 COMMAND_TIMEOUT_S = 3 * TIMEOUT_S
 HOSTNAME_LABEL = "kubernetes.io/hostname"
+ZONE_LABEL = "topology.kubernetes.io/zone"
 # kubeadm's, without forwarding. It caches no names of the cluster.
 COREFILE = """.:53 {{
     bind {address}
@@ -133,6 +134,7 @@ class Cluster:
             --token-auth-file=/run/tokens.csv --authorization-mode=RBAC
             --service-account-issuer=check --service-account-key-file=/run/accounts.key
             --service-account-signing-key-file=/run/accounts.key
+            --feature-gates=PodTopologyLabelsAdmission=true
             --kubelet-preferred-address-types=InternalIP""")
         wait_for("the API server is ready", lambda: run("kubectl get --raw=/readyz"))
 
@@ -176,12 +178,13 @@ class Cluster:
         self.machines.pop(name).close()
 
     def repair(self) -> None:
-        """Replaces the machines that have died, and lets all take pods again."""
+        """Replaces the machines that have died, lets all take pods again, and removes zones."""
         for name in sorted(set(MACHINES) - set(self.machines)):
             run(f"kubectl delete node {name} --ignore-not-found")
             self.start_machine(name)
         self.await_machines()
         run(f"kubectl uncordon {' '.join(MACHINES)}")
+        run(f"kubectl label nodes --all {ZONE_LABEL}-")
 
     def add_volumes(self, prefix: str) -> None:
         """Enough for one scene. Those of the class `network` can be mounted on every machine."""

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from cluster import Cluster, get, is_ready, run, wait_for
+from cluster import MACHINES, ZONE_LABEL, Cluster, get, is_ready, run, wait_for
 from store import (
     CHART,
     IMAGE,
@@ -318,6 +318,40 @@ def dead_machine(stage: Stage) -> None:
         check_every_copy(other_writer, "movable")
 
 
+def zones(stage: Stage) -> None:
+    """The nodes spread over three zones. The preferred one attracts the leader, and then fails."""
+    zone_of = dict(zip(MACHINES, ("zone-c", "zone-b", "zone-a", "zone-a"), strict=True))
+    for machine, zone in zone_of.items():
+        run(f"kubectl label node {machine} {ZONE_LABEL}={zone}")
+    create_secret()
+    # On a busy computer, no node stays healthy for a minute with the default timeout.
+    install("settings.ELECTION_MS=8000")
+    placed = {zone_of[pod.machine]: pod for pod in await_ready()}
+    assert len(placed) == 3, f"the pods share the zones {list(placed)}"
+    for zone, pod in placed.items():
+        assert pod.info()["availability_zone"] == zone
+    victim = placed.pop("zone-a")
+    survivor = placed["zone-b"]
+
+    def shows(text: str) -> bool:
+        return text in run(f"kubectl exec {survivor.name} -- {NAME} cluster status")
+
+    with checked_writes() as writer:
+        lead(survivor, NAME)
+        follow("Zones")
+        wait_for("the preferred zone leads", lambda: leader().name == victim.name)
+        wait_for("all nodes are healthy", lambda: shows("tolerates 1 more failure"))
+        for machine in (it for it in MACHINES if zone_of[it] == "zone-a"):
+            stage.cluster.cut_power(machine)
+        writer.await_writes()
+        wait_for("the status shows the loss", lambda: shows("zone-a  UNREACHABLE"))
+        assert shows("tolerates no more failures")
+        wait_for("the loss is noticed", lambda: not is_ready(get(f"pod {victim.name}")))
+        for pod in placed.values():
+            lead(pod, NAME)
+            writer.read_back(pod.address)
+
+
 SCENES: dict[str, Callable[[Stage], None]] = {
     scene.__name__.replace("_", "-"): scene
     for scene in (
@@ -330,5 +364,6 @@ SCENES: dict[str, Callable[[Stage], None]] = {
         unsplit_group,
         template,
         dead_machine,
+        zones,
     )
 }

@@ -1,5 +1,7 @@
 """The scene with two groups of three nodes."""
 
+import json
+
 from servers import POLL_INTERVAL_S, Cluster, Node, Upgrade
 from support import wait_until
 from workload import Load
@@ -39,6 +41,19 @@ def check_features(node: Node, other: Node, number: int) -> None:
         subscriber.socket.close()
 
 
+def check_status(node: Node, upgrade: Upgrade) -> None:
+    """Each release understands the statuses of the other."""
+
+    def is_healthy() -> bool:
+        status = json.loads(node.run("cluster", "status", "--json"))
+        if node.release is upgrade.old:
+            return all(it["ready"] for it in status["nodes"] + status["groups"])
+        tolerances = [group["tolerated_failures"] for group in status["groups"]]
+        return tolerances == [1, 1] and not status["faults"]
+
+    wait_until(f"{node.name} reports no fault", is_healthy, POLL_INTERVAL_S)
+
+
 def rolling(upgrade: Upgrade) -> None:
     """The old release splits. One node of each group at a time is upgraded, and rolled back.
     Then slots move: after `finalize` if the upgrade needs that, and otherwise between the releases.
@@ -65,6 +80,7 @@ def rolling(upgrade: Upgrade) -> None:
             for node, other in routes:
                 number += 1
                 check_features(node, other, number)
+                check_status(node, upgrade)
 
     operator, move = first.nodes[0], ("cluster", "move", "--yes", "--slots", "1-9000", "--to")
     if upgrade.raises_version:

@@ -11,17 +11,19 @@ const PAUSE_MS = 2000;
 export function Nodes({ figures: { cluster, node, version, uptime_ms, durability, io, shards } }) {
   const { data, error } = useLoaded(api.nodes, PAUSE_MS);
   const single = [{ name: node, role: "single server", version }];
-  const isSharded = data?.groups?.some(({ slot_count, split }) => slot_count < 16384 || split);
+  const others = data?.groups?.filter(({ own }) => own !== "true") ?? [];
+  const isSharded = others.length > 0 || data?.groups?.some(({ slot_count, split }) => slot_count < 16384 || split);
+  const note = cluster
+    ? data && tolerance(isSharded ? "This node's group" : "The cluster", data)
+    : "This is a single server. Set FERRICSTORE_CLUSTER_NODES to run a cluster.";
   return (
     <>
       <Problem error={error} />
+      {data?.faults?.length > 0 && <Faults faults={data.faults} isSharded={isSharded} />}
       {isSharded && <Groups groups={data.groups} />}
       {isSharded && <Slots groups={data.groups} />}
-      <Card title="Nodes" note={!cluster && "This is a single server. Set FERRICSTORE_CLUSTER_NODES to run a cluster."}>
-        <Table
-          columns={["Node", "Role", "Version", "#Lag", "Disk", "#Sync", "State"]}
-          rows={(cluster ? (data?.nodes ?? []) : single).map(row)}
-        />
+      <Card title="Nodes" note={note}>
+        <NodeTable nodes={cluster ? data?.nodes : single} />
         {cluster && (
           <Facts
             facts={{
@@ -33,6 +35,11 @@ export function Nodes({ figures: { cluster, node, version, uptime_ms, durability
           />
         )}
       </Card>
+      {others.map((group) => (
+        <Card key={group.id} title={`Nodes of group ${group.id}`} note={tolerance("This group", group)}>
+          <NodeTable nodes={group.nodes} />
+        </Card>
+      ))}
       <Card title="This node">
         <Facts
           facts={{
@@ -48,28 +55,50 @@ export function Nodes({ figures: { cluster, node, version, uptime_ms, durability
   );
 }
 
+const tolerance = (subject, { tolerated_failures: failures }) =>
+  `${subject} tolerates ${failures || "no"} more ${failures === 1 ? "failure" : "failures"}.`;
+
+/** The server puts commands in backticks. */
+const withCommands = (text) => text.split("`").map((part, at) => (at % 2 ? <code key={at}>{part}</code> : part));
+
+const Faults = ({ faults, isSharded }) => (
+  <Card title="Faults">
+    {faults.map(({ group, node, reason, remedy }, at) => (
+      <p key={at} class="fault">
+        <b class="bad">{[isSharded && group !== null && `Group ${group}`, node, reason].filter(Boolean).join(": ")}</b>
+        <br />
+        Next: {withCommands(remedy)}
+      </p>
+    ))}
+  </Card>
+);
+
+const NodeTable = ({ nodes }) => (
+  <Table columns={["Node", "Role", "Zone", "Version", "#Lag", "Disk", "#Sync", "State"]} rows={nodes?.map(row)} />
+);
+
 /** The server sends booleans as text. */
 function Groups({ groups }) {
-  const rows = groups.map(({ id, own, slots, keys, bytes, leader, members, ready, state }) => [
+  const rows = groups.map(({ id, own, slots, keys, bytes, leader, members, ready, state, nodes }) => [
     own === "true" ? `${id} (this node's)` : id,
     slots,
     typeof keys === "number" ? count(keys) : "",
     typeof bytes === "number" ? size(bytes) : "",
     leader ?? "",
     members.map((name) => <div key={name}>{name}</div>),
-    <span key="state" class={ready === "true" ? undefined : "bad"}>
+    <span key="state" class={ready === "true" && !nodes.some(({ problem }) => problem) ? undefined : "bad"}>
       {state}
     </span>,
   ]);
   return (
-    <Card title="Groups" note="The table of nodes below shows this node's group.">
+    <Card title="Groups">
       <Table columns={["Group", "Slots", "#Keys", "#Bytes", "Leader", "Members", "State"]} rows={rows} />
     </Card>
   );
 }
 
-function row({ name, role, version, lag, disk, sync_ms, problem }) {
+function row({ name, role, availability_zone: zone, version, lag, disk, sync_ms, problem }) {
   const sync = typeof sync_ms === "number" ? `${sync_ms.toFixed(1)} ms` : "";
   const state = problem ? <b class="bad">{problem}</b> : "ready";
-  return [name, role, version ?? "", typeof lag === "number" ? count(lag) : "", disk ?? "", sync, state];
+  return [name, role, zone ?? "", version ?? "", typeof lag === "number" ? count(lag) : "", disk ?? "", sync, state];
 }

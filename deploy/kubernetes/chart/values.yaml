@@ -104,6 +104,8 @@ settings:
   CLUSTER_READ_STALENESS_MS: ""
   CLUSTER_AUTO_REPLACE: ""
   CLUSTER_BOOTSTRAP: ""
+  AVAILABILITY_ZONE: ""
+  CLUSTER_PREFERRED_ZONE: ""
   ELECTION_MS: ""
   REDIS_CLUSTER_PORT: ""
   REDIS_CLUSTER_TLS: ""
@@ -158,6 +160,9 @@ seccompProfile:
 
 # No two nodes of a group have the same value of this label. "" lets them share a machine, for a try.
 antiAffinityKey: kubernetes.io/hostname
+# Spreads each group over the machines' zones. With `preferred`, a pod that finds no room in a further
+# zone shares one. With `required` it waits, so that needs three zones. `none` adds no rule.
+zoneSpread: preferred
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}

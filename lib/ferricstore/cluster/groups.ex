@@ -48,6 +48,7 @@ defmodule FerricStore.Cluster.Groups do
           trimming: boolean(),
           split: %{phase: atom(), slots: String.t(), nodes: [String.t()]} | nil,
           move: %{to: non_neg_integer(), slots: String.t(), handed_over: boolean()} | nil,
+          receiving_from: non_neg_integer() | nil,
           state: String.t()
         }
 
@@ -114,7 +115,7 @@ defmodule FerricStore.Cluster.Groups do
     |> Task.await_many(:infinity)
   end
 
-  @doc "See `FerricStore.Cluster.groups/0`."
+  @doc "What the leaders say about their groups. `FerricStore.Cluster.Report` adds their health."
   @spec summaries() :: [summary()] | nil
   def summaries, do: Cluster.node() && Enum.map(call_all(:describe), &summary/1)
 
@@ -131,6 +132,7 @@ defmodule FerricStore.Cluster.Groups do
         |> Map.merge(Map.take(leader, [:leader, :keys, :bytes, :disk_bytes]))
         |> Map.merge(%{ready: not record.inherited, split: split, state: state(leader)})
         |> Map.merge(%{strict: strict?(record), trimming: record.trim != nil, move: move(record)})
+        |> Map.put(:receiving_from, with({source, _slots} <- record[:incoming], do: source))
 
       {_failure, reason} ->
         known
@@ -139,7 +141,8 @@ defmodule FerricStore.Cluster.Groups do
           ready: false,
           strict: group.slot_count < @slots,
           trimming: false,
-          move: nil
+          move: nil,
+          receiving_from: nil
         })
         |> Map.put(:state, "UNREACHABLE: #{reason}")
     end

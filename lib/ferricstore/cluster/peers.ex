@@ -6,7 +6,7 @@ defmodule FerricStore.Cluster.Peers do
 
   use GenServer
   alias FerricStore.{Cluster, Native}
-  alias FerricStore.Cluster.{Catalog, Finalizer, Groups, Report}
+  alias FerricStore.Cluster.{Catalog, Finalizer, Groups, Monitor, Report}
 
   @typedoc "A node, as in the `:peers` of `FerricStore.Cluster.status/0`, or this one."
   @type peer ::
@@ -130,6 +130,10 @@ defmodule FerricStore.Cluster.Peers do
   defp answer(_unknown), do: {:error, "this version does not support the request"}
 
   defp answer_as_leader(:status, status), do: {:ok, status}
+
+  defp answer_as_leader({:run, {:transfer, _name} = transfer}, status) do
+    with :ok <- Native.cluster_run(Cluster.node(), transfer), do: Monitor.note_resignation(status)
+  end
 
   defp answer_as_leader({:run, operation}, _status),
     do:

@@ -4,32 +4,33 @@ defmodule FerricStore.Cluster.Report do
   """
 
   alias FerricStore.{Build, Cluster, Native}
-  alias FerricStore.Cluster.{ClockSkew, Groups, Peers}
+  alias FerricStore.Cluster.{ClockSkew, Faults, Groups, Health, Monitor, Peers}
 
   @typedoc """
-  One node. `status` is its own view, or `nil` if it did not answer. `lag` is in frames, and known
-  only while there is a leader.
+  This node's status, the health of its group, and all groups. Each of those is a
+  `t:FerricStore.Cluster.Groups.summary/0` with its `:nodes` and `:tolerated_failures`. The faults
+  are the whole cluster's, each with the ID of its `:group` or `nil`.
   """
-  @type row :: %{
-          name: String.t(),
-          role: :leader | :follower | :learner | :blank | :removed | :unknown,
-          voter: boolean(),
-          lag: non_neg_integer() | nil,
-          problem: String.t() | nil,
-          status: map() | nil
+  @type overview :: %{
+          local: map(),
+          nodes: [Health.row()],
+          tolerated_failures: non_neg_integer(),
+          faults: [map()],
+          groups: [map()]
         }
 
-  @typedoc "This node's status, the nodes of its group sorted by name, and all groups."
-  @type overview :: %{local: map(), nodes: [row()], groups: [Groups.summary()]}
+  @header ~w(NAME ROLE VERSION COMMIT FRAME LAG DISK SYNC ZONE STATE)
+  @zone_column Enum.find_index(@header, &(&1 == "ZONE"))
+  @groups_header ~w(GROUP SLOTS KEYS BYTES LEADER MEMBERS STATE)
 
-  @header ["NAME", "ROLE", "VERSION", "COMMIT", "FRAME", "LAG", "DISK", "SYNC", "STATE"]
-  @groups_header ["GROUP", "SLOTS", "KEYS", "BYTES", "LEADER", "MEMBERS", "STATE"]
+  # Each holds one of the VM's ten dirty I/O schedulers, which the probes need too.
+  @max_concurrent_requests 6
 
   @doc "This node's status, with its version, commit and clock."
   @spec local() :: map() | nil
   def local do
     with %{} = status <- Cluster.status() do
-      Map.merge(status, %{
+      Map.merge(Monitor.complete(status), %{
         version: Native.version(),
         commit: Build.commit(),
         clock_ms: System.os_time(:millisecond),
@@ -42,58 +43,93 @@ defmodule FerricStore.Cluster.Report do
   @spec overview() :: overview() | nil
   def overview do
     with %{} = own <- local() do
-      groups = Task.async(&Groups.summaries/0)
-      %{overview(own, Peers.call_all(own.peers, :status)) | groups: Task.await(groups, :infinity)}
+      summaries = Task.async(&Groups.summaries/0)
+      others = Enum.reject(Groups.list(), &Groups.own?/1)
+      answers = ask(own.peers ++ Enum.flat_map(others, &members/1))
+      own_health = Health.of_own_group(own, Enum.map(own.peers, &answers[&1]))
+      healths = Map.new(others, &{&1.id, judge(&1, answers)})
+
+      # A group that has been added meanwhile is left for the next report.
+      groups =
+        for summary <- Task.await(summaries, :infinity),
+            health = if(summary.own, do: own_health, else: healths[summary.id]),
+            do: {summary, health}
+
+      overview = combine(own, own_health, groups)
+
+      moves =
+        Enum.flat_map(overview.groups, &in_group(Faults.of_move(&1, overview.groups), &1.id))
+
+      %{overview | faults: overview.faults ++ moves ++ in_group(map_faults(overview), nil)}
     end
   end
 
   @doc "Combines this node's status with the answers of its peers."
-  @spec overview(map(), [{:ok, map()} | {:error, String.t()}]) :: overview()
-  def overview(own, answers) do
-    answers = [{%{name: own.name}, {:ok, own}} | Enum.zip(own.peers, answers)]
+  @spec overview(map(), [Health.answer()]) :: overview()
+  def overview(own, answers), do: combine(own, Health.of_own_group(own, answers), [])
 
-    statuses =
-      for {_peer, {:ok, status}} <- answers, own.cluster in [nil, status.cluster], do: status
+  @doc "See `FerricStore.Cluster.groups/0`."
+  @spec groups() :: [map()] | nil
+  def groups, do: summarize(overview())[:groups]
 
-    leader = Enum.find(statuses, &(&1.leader == &1.name))
-    nodes = for {peer, answer} <- answers, do: row(peer, answer, leader || own)
-    %{local: own, nodes: Enum.sort_by(nodes, & &1.name), groups: []}
+  defp members(group), do: for({name, at} <- group.members, do: %{name: name, address: at})
+
+  defp judge(group, answers),
+    do: Health.of_group(Enum.map(members(group), &{&1, answers[&1]}), &(&1[:tag] == group.tag))
+
+  defp ask(peers) do
+    options = [max_concurrency: @max_concurrent_requests, ordered: false, timeout: :infinity]
+
+    peers
+    |> Task.async_stream(&{&1, Peers.call(&1, :status)}, options)
+    |> Map.new(fn {:ok, answer} -> answer end)
   end
 
-  # `view` is the leader's status if possible: only the leader exchanges messages with every node.
-  defp row(peer, answer, view) do
-    replica = Enum.find_value(view.peers, &(&1.name == peer.name and &1.replica))
-    voter = view.members == [] or Enum.any?(view.members, &(&1.name == peer.name and &1.voter))
-    row = %{name: peer.name, voter: voter, lag: replica[:lag], status: nil}
+  defp combine(own, own_health, groups) do
+    faults = Enum.flat_map(groups, fn {group, health} -> in_group(health.faults, group.id) end)
+    # This node's group may be missing from the map.
+    unlisted = own_health.faults -- Enum.flat_map(groups, &elem(&1, 1).faults)
 
-    case answer do
-      {:ok, status} ->
-        problem = problem(status, replica, view)
-        Map.merge(row, %{role: role(status), problem: problem, status: status})
+    %{
+      local: own,
+      nodes: own_health.nodes,
+      tolerated_failures: own_health.tolerated_failures,
+      faults: in_group(unlisted, nil) ++ faults,
+      groups: Enum.map(groups, &with_health/1)
+    }
+  end
 
-      {:error, _reason} when peer.max_cluster_version == 1 ->
-        silent = if replica[:silent], do: "UNREACHABLE; "
-        role = if view.leader == peer.name, do: :leader, else: :unknown
-        Map.merge(row, %{role: role, problem: "#{silent}not upgraded"})
+  defp in_group(faults, id), do: Enum.map(faults, &Map.put(&1, :group, id))
 
-      {:error, reason} ->
-        Map.merge(row, %{role: :unknown, problem: "UNREACHABLE: #{reason}"})
+  defp with_health({summary, health}) do
+    group = Map.merge(summary, Map.take(health, [:nodes, :tolerated_failures]))
+    working = Enum.count(health.nodes, &(&1.status && Health.dependable?(&1)))
+    degraded = "DEGRADED: #{working} of #{health.voters} voters are healthy"
+
+    cond do
+      not group.ready -> group
+      problem = health.leader[:problem] -> %{group | ready: false, state: "NOT READY: #{problem}"}
+      working >= health.voters -> group
+      group.state == "ready" -> %{group | state: degraded}
+      true -> %{group | state: "#{degraded}; #{group.state}"}
     end
   end
 
-  defp role(%{cluster: nil}), do: :blank
-  defp role(%{removed: true}), do: :removed
-  defp role(%{name: name, leader: name}), do: :leader
+  defp map_faults(%{local: own, groups: groups}) do
+    unknown = 16_384 - Enum.sum(Enum.map(groups, & &1.slot_count))
 
-  defp role(%{id: id, members: members}),
-    do: if(Enum.any?(members, &(&1.id == id and not &1.voter)), do: :learner, else: :follower)
+    removed? =
+      own.wrong_data == nil and not Enum.any?(groups, & &1.own) and
+        elem(Native.group_history(Cluster.node()), 0) != []
 
-  defp problem(%{cluster: own}, _replica, %{cluster: other})
-       when own != other and nil not in [own, other],
-       do: "belongs to another cluster"
-
-  defp problem(%{problem: nil}, %{silent: true}, _view), do: "the leader does not hear from it"
-  defp problem(status, _replica, _view), do: status.problem
+    for {true, kind, reason, remedy} <- [
+          {unknown > 0, :unknown_slots, "#{unknown} slots have NO KNOWN GROUP",
+           "run `cluster meet NODE` with a node of their group"},
+          {removed?, :removed, "this node belongs to none of the groups",
+           "if its group is removed, stop it"}
+        ],
+        do: Faults.new(kind, reason, remedy)
+  end
 
   @doc "The text of `cluster status`."
   @spec text(overview() | nil) :: String.t()
@@ -105,10 +141,37 @@ defmodule FerricStore.Cluster.Report do
         do: "not finalized: when all nodes are upgraded, run `cluster finalize`\n"
 
     changing = if own.changing, do: "a membership change is in progress\n"
-    "#{summary(own)}#{unfinalized}#{changing}#{table(overview)}#{groups_table(overview.groups)}"
+
+    groups =
+      if match?([%{slot_count: 16_384, split: nil, own: true}], overview.groups),
+        do: [],
+        else: overview.groups
+
+    others =
+      for %{own: false} = group <- groups,
+          do: "\ngroup #{group.id} #{tolerance(group)}#{table(group)}"
+
+    "#{summary(own)}#{unfinalized}#{changing}#{table(overview)}" <>
+      "this #{if groups == [], do: "cluster", else: "group"} #{tolerance(overview)}" <>
+      "#{others}#{groups_table(groups)}#{faults(overview.faults, groups != [])}"
   end
 
-  defp groups_table([%{slot_count: 16_384, split: nil, own: true}]), do: ""
+  defp tolerance(%{tolerated_failures: 0}), do: "tolerates no more failures\n"
+  defp tolerance(%{tolerated_failures: 1}), do: "tolerates 1 more failure\n"
+  defp tolerance(%{tolerated_failures: count}), do: "tolerates #{count} more failures\n"
+
+  defp faults([], _sharded?), do: ""
+
+  defp faults(faults, sharded?) do
+    lines =
+      for fault <- faults do
+        group = if sharded? and fault.group != nil, do: "group #{fault.group}: "
+        "- #{group}#{fault.node && "#{fault.node}: "}#{fault.reason}\n  next: #{fault.remedy}\n"
+      end
+
+    "\nfaults:\n#{lines}"
+  end
+
   defp groups_table([]), do: ""
 
   defp groups_table(groups) do
@@ -127,21 +190,18 @@ defmodule FerricStore.Cluster.Report do
         Enum.map(cells ++ [Enum.join(group.members, ","), group.state], &to_string(&1 || "-"))
       end
 
-    unknown = 16_384 - Enum.sum(Enum.map(groups, & &1.slot_count))
-    hint = if unknown > 0, do: "#{unknown} slots have NO KNOWN GROUP; run `cluster meet`\n"
-
-    removed? =
-      not Enum.any?(groups, & &1.own) and elem(Native.group_history(Cluster.node()), 0) != []
-
-    outside =
-      if removed?, do: "this node belongs to none of them; if its group is removed, stop it\n"
-
-    "\n#{align([@groups_header | rows])}#{hint}#{outside}"
+    "\n#{align([@groups_header | rows])}"
   end
 
-  @doc "The nodes as a table."
-  @spec table(overview()) :: String.t()
-  def table(%{nodes: nodes}), do: align([@header | Enum.map(nodes, &cells/1)])
+  @doc "The nodes of an overview or a group as a table."
+  @spec table(map()) :: String.t()
+  def table(%{nodes: nodes}) do
+    rows = [@header | Enum.map(nodes, &cells/1)]
+
+    if Enum.any?(nodes, & &1.zone),
+      do: align(rows),
+      else: align(Enum.map(rows, &List.delete_at(&1, @zone_column)))
+  end
 
   @doc "Rows of cells as a table."
   @spec align([[String.t()]]) :: String.t()
@@ -160,7 +220,9 @@ defmodule FerricStore.Cluster.Report do
     # Nodes of version 0.1.0 report no commit.
     build = [status[:version], status[:commit]]
     cells = [node.name, node.role] ++ build ++ [status[:last], node.lag, status[:disk], sync]
-    Enum.map(cells, &to_string(&1 || "-")) ++ [state(node) <> kept(status) <> clock(status)]
+
+    Enum.map(cells ++ [node.zone], &to_string(&1 || "-")) ++
+      [state(node) <> kept(status) <> clock(status)]
   end
 
   # Nodes of version 0.2.0 keep none.
@@ -184,35 +246,41 @@ defmodule FerricStore.Cluster.Report do
   @spec summarize(overview() | nil) :: map()
   def summarize(nil), do: %{clustered: false}
 
-  def summarize(%{local: own, nodes: nodes, groups: groups}) do
-    nodes =
-      for %{status: status} = node <- nodes do
-        %{
-          name: node.name,
-          role: node.role,
-          voter: node.voter,
-          ready: node.problem == nil,
-          problem: node.problem,
-          lag: node.lag,
-          id: status[:id],
-          version: status[:version],
-          commit: status[:commit],
-          term: status[:term],
-          frame: status[:last],
-          committed: status[:agreed],
-          disk: status[:disk],
-          corruption: status[:corruption],
-          copy: status[:copy],
-          diverged_stores: status[:diverged_stores],
-          sync_ms: status[:sync_ms],
-          clock_offset_ms: status[:clock_offset_ms],
-          clock_steps: status[:clock_steps]
-        }
-      end
+  def summarize(%{local: own} = overview) do
+    groups = for group <- overview.groups, do: %{group | nodes: summarize_nodes(group.nodes)}
 
     own
     |> Map.take([:name, :leader, :cluster, :cluster_version, :changing])
-    |> Map.merge(%{clustered: true, finalized: finalized?(own), nodes: nodes, groups: groups})
+    |> Map.merge(Map.take(overview, [:tolerated_failures, :faults]))
+    |> Map.merge(%{clustered: true, finalized: finalized?(own)})
+    |> Map.merge(%{nodes: summarize_nodes(overview.nodes), groups: groups})
+  end
+
+  defp summarize_nodes(nodes) do
+    for %{status: status} = node <- nodes do
+      %{
+        name: node.name,
+        role: node.role,
+        voter: node.voter,
+        ready: node.problem == nil,
+        problem: node.problem,
+        lag: node.lag,
+        availability_zone: node.zone,
+        id: status[:id],
+        version: status[:version],
+        commit: status[:commit],
+        term: status[:term],
+        frame: status[:last],
+        committed: status[:agreed],
+        disk: status[:disk],
+        corruption: status[:corruption],
+        copy: status[:copy],
+        diverged_stores: status[:diverged_stores],
+        sync_ms: status[:sync_ms],
+        clock_offset_ms: status[:clock_offset_ms],
+        clock_steps: status[:clock_steps]
+      }
+    end
   end
 
   # The key `:finalized` of a status only says that the cluster has left version 1.

@@ -5,7 +5,7 @@ defmodule FerricStore.Cluster.Supervisor do
   """
 
   use Supervisor
-  alias FerricStore.Cluster.{ClockSkew, Mover, Peers, Reconciler, Splitter, Trimmer}
+  alias FerricStore.Cluster.{ClockSkew, Monitor, Mover, Peers, Reconciler, Splitter, Trimmer}
 
   @doc "Starts them, after `FerricStore.Cluster`. The options are `Reconciler`'s."
   @spec start_link(keyword()) :: Supervisor.on_start()
@@ -14,6 +14,6 @@ defmodule FerricStore.Cluster.Supervisor do
   @impl Supervisor
   def init(options) do
     children = [{Task.Supervisor, name: Peers.Tasks}, Peers, ClockSkew, {Reconciler, options}]
-    Supervisor.init(children ++ [Splitter, Mover, Trimmer], strategy: :one_for_one)
+    Supervisor.init(children ++ [Splitter, Mover, Trimmer, Monitor], strategy: :one_for_one)
   end
 end

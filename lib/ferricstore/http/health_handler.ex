@@ -8,7 +8,8 @@ defmodule FerricStore.HTTP.HealthHandler do
   A cluster node is ready only while it is caught up with its leader and can write its log.
   """
 
-  alias FerricStore.{Cluster, HTTP, Store}
+  alias FerricStore.{HTTP, Store}
+  alias FerricStore.Cluster.{Health, Report}
   alias FerricStore.REST.JSON
 
   # Of the behaviour :cowboy_handler, which not every application has.
@@ -26,26 +27,18 @@ defmodule FerricStore.HTTP.HealthHandler do
     early? = status == :running and listening? != nil and not listening?.()
     status = if early?, do: :recovering, else: status
 
-    case placement(check, Cluster.status()) do
-      :ok -> answer(check, status, damaged_keys)
-      {:unavailable, reason} -> unavailable(reason)
+    case obstacle(check, Report.local()) do
+      nil -> answer(check, status, damaged_keys)
+      reason -> unavailable(reason)
     end
   end
 
-  defp placement(:ready, %{standing: standing, problem: problem})
-       when standing != :blank and problem != nil,
-       do: {:unavailable, problem}
-
-  defp placement(check, cluster), do: place(check, cluster[:standing])
-
-  # A follower forwards its clients' commands.
-  defp place(_check, nil), do: :ok
-  defp place(:live, _standing), do: :ok
-  defp place(_check, :leader), do: :ok
-  defp place(:ready, :follower), do: :ok
-  defp place(:leader, :follower), do: {:unavailable, "another node leads"}
-  defp place(_check, :blank), do: {:unavailable, "there is no cluster yet"}
-  defp place(_check, :seeking), do: {:unavailable, "no node is known to lead"}
+  defp obstacle(check, node) when check == :live or node == nil, do: nil
+  defp obstacle(_check, %{standing: :blank}), do: "there is no cluster yet"
+  defp obstacle(:leader, %{standing: :follower}), do: "another node leads"
+  # With any other problem, a leader still serves reads.
+  defp obstacle(:leader, %{standing: :leader} = node), do: node.wrong_data
+  defp obstacle(_check, node), do: Health.problem(node)
 
   @doc """
   The answer to a check, of a store that can do this and has so many damaged keys.

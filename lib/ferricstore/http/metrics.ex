@@ -7,6 +7,8 @@ defmodule FerricStore.HTTP.Metrics do
   for counters. A test generates the rows of `docs/reference/metrics.md` from this module's output.
   """
 
+  alias FerricStore.Cluster.{Faults, Health}
+
   @hot_cache [
     {"hits_total", :counter, "Embedded reads served from the ETS cache.", :hits},
     {"misses_total", :counter, "Embedded reads that missed the ETS cache.", :misses},
@@ -90,7 +92,7 @@ defmodule FerricStore.HTTP.Metrics do
         :gauge,
         "1 if this node is a caught-up voter with a working disk.",
         [
-          {"", "", if(status.problem, do: 0, else: 1)}
+          {"", "", if(Health.problem(status), do: 0, else: 1)}
         ]
       ),
       metric("cluster_repairs_total", :counter, "Corrupt stores that this node has replaced.", [
@@ -145,6 +147,29 @@ defmodule FerricStore.HTTP.Metrics do
             {"", labels(peer: peer.name),
              if(peer.heard_ms, do: peer.heard_ms / 1000, else: :infinity)}
         )
+      )
+    ]
+  end
+
+  @doc "Metrics of the health of this node's group. Empty without one."
+  @spec health(Health.t() | nil) :: iodata()
+  def health(nil), do: []
+
+  def health(group) do
+    counts = Enum.frequencies_by(group.faults, & &1.kind)
+
+    [
+      metric(
+        "cluster_tolerated_failures",
+        :gauge,
+        "How many more voters this node's group can lose and still commit writes.",
+        [{"", "", group.tolerated_failures}]
+      ),
+      metric(
+        "cluster_faults",
+        :gauge,
+        "Faults that `cluster status` lists for this node's group, by kind.",
+        for(kind <- Faults.kinds(), do: {"", labels(kind: kind), Map.get(counts, kind, 0)})
       )
     ]
   end

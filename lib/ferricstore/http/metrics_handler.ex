@@ -1,8 +1,9 @@
 defmodule FerricStore.HTTP.MetricsHandler do
   @moduledoc "Answers a Prometheus scrape. While the store is not open there is only `ferricstore_up 0`."
 
+  alias FerricStore.Cluster.{Monitor, Report}
   alias FerricStore.HTTP.{Metrics, Reply}
-  alias FerricStore.{Cluster, HotCache, Store}
+  alias FerricStore.{HotCache, Store}
 
   # Version of the text format, as its specification wants it announced.
   @content_type "text/plain; version=0.0.4; charset=utf-8"
@@ -20,7 +21,8 @@ defmodule FerricStore.HTTP.MetricsHandler do
 
       figures ->
         cache = Metrics.hot_cache(HotCache.figures(store))
-        [Metrics.render(figures), cache, Metrics.cluster(Cluster.status())]
+        cluster = [Metrics.cluster(Report.local()), Metrics.health(Monitor.group())]
+        [Metrics.render(figures), cache, cluster]
     end
   end
 end

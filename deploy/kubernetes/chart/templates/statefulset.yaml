@@ -10,6 +10,11 @@
 {{- if not (int (include "ferricstore.setting" (list . "HEALTH_PORT"))) }}
 {{- fail "settings.HEALTH_PORT must be a port, because the probes use it" }}
 {{- end }}
+{{- /* `--reuse-values` leaves it unset for a release of an earlier chart. */}}
+{{- $zoneSpread := include "ferricstore.text" (list "zoneSpread" .Values.zoneSpread) | default "preferred" }}
+{{- if not (has $zoneSpread (list "preferred" "required" "none")) }}
+{{- fail "zoneSpread must be preferred, required or none" }}
+{{- end }}
 {{- include "ferricstore.checkAddresses" . }}
 {{- $current := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- /* Earlier versions used the release's name as a dependency too. A new name would get empty volumes. */}}
@@ -82,6 +87,19 @@ spec:
               labelSelector:
                 matchLabels: {{- $labels | nindent 18 }}
       {{- end }}
+      {{- if and (gt $replicas 1) (ne $zoneSpread "none") }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          {{- if eq $zoneSpread "required" }}
+          minDomains: 3
+          whenUnsatisfiable: DoNotSchedule
+          {{- else }}
+          whenUnsatisfiable: ScheduleAnyway
+          {{- end }}
+          labelSelector:
+            matchLabels: {{- $labels | nindent 14 }}
+      {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector: {{ include "ferricstore.strings" (list "nodeSelector" .) }}
       {{- end }}
@@ -106,6 +124,11 @@ spec:
             {{- with include "ferricstore.setting" (list $ $setting) }}
             - { name: FERRICSTORE_{{ $setting }}, value: {{ include "ferricstore.literal" . }} }
             {{- end }}
+            {{- end }}
+            {{- if not (include "ferricstore.setting" (list . "AVAILABILITY_ZONE")) }}
+            # Kubernetes copies this label from the machine, by default from version 1.35 on.
+            - name: FERRICSTORE_AVAILABILITY_ZONE
+              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
             {{- end }}
             {{- if gt $replicas 1 }}
             {{- if not (include "ferricstore.setting" (list . "CLUSTER_BOOTSTRAP")) }}
@@ -166,7 +189,9 @@ spec:
         - { name: files, secret: { secretName: {{ quote . }} } }
         {{- end }}
   volumeClaimTemplates:
-    - metadata:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]

@@ -37,7 +37,6 @@ const NAMES: &[&str] = &[
     "always-show-logo",
     "appenddirname",
     "appendfilename",
-    "availability-zone",
     "bind-source-addr",
     "crash-log-enabled",
     "crash-memcheck-enabled",

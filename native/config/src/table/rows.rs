@@ -381,6 +381,13 @@ const CLUSTER: &[Setting] = &[
         "Whether nodes that all have empty data directories form a new cluster by themselves. \
          Otherwise they wait for `cluster bootstrap`. Turn it off with several groups.",
     ),
+    setting("availability-zone", Text, "")
+        .doc("The zone in which this node runs. `INFO`, `HELLO` and `cluster status` show it.")
+        .config("availability-zone", Mutable)
+        .per_node(),
+    setting("cluster-preferred-zone", Text, "")
+        .doc("The zone to which leadership moves once a voter there has been healthy for a while.")
+        .config("cluster-preferred-zone", Mutable),
     setting("election-ms", integer(100, 60_000), "1000")
         .doc("Raft election timeout in milliseconds."),
     parameter("min-replicas-to-write", integer(0, I32_MAX), "0")

@@ -45,6 +45,10 @@ struct NodeStatus {
     diverged_stores: Vec<String>,
     doubtful_discards: u64,
     clock_steps: u64,
+    /// Release 0.3.0 lacks this field and the zones, which are `None` while no store is open.
+    wrong_data: Option<String>,
+    zone: Option<String>,
+    preferred_zone: Option<String>,
     peers: Vec<Peer>,
 }
 
@@ -135,7 +139,7 @@ fn cluster_status(node: ResourceArc<ClusterNode>) -> NodeStatus {
         "it refuses writes until a second node has the data; add one, or list only this node in \
          FERRICSTORE_CLUSTER_NODES",
     );
-    let loss = server.as_ref().and_then(|server| server.groups().group_loss());
+    let wrong_data = server.as_ref().and_then(|server| server.groups().wrong_data(&node.name));
     NodeStatus {
         name: node.name.clone(),
         id: hex(status.id),
@@ -157,7 +161,11 @@ fn cluster_status(node: ResourceArc<ClusterNode>) -> NodeStatus {
             Disk::Stalled => DiskState::Stalled,
             Disk::Failed => DiskState::Failed,
         },
-        problem: status.problem.or(loss).or_else(|| unlinked.or(alone).map(str::to_owned)),
+        problem: (status.problem.or_else(|| wrong_data.clone()))
+            .or_else(|| unlinked.or(alone).map(str::to_owned)),
+        wrong_data,
+        zone: server.as_ref().map(|server| server.config().zone()),
+        preferred_zone: server.as_ref().map(|server| server.config().preferred_zone()),
         can_vote: status.can_vote,
         copy: status.is_copy,
         removed: status.is_removed,

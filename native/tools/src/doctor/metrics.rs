@@ -12,7 +12,7 @@ pub(super) fn fetch(env: &Environment, settings: &Settings) -> Option<String> {
     health::ask(&host, port, "/metrics").ok()
 }
 
-/// The value of a metric without labels.
+/// The value of a metric. Its labels, if any, are part of the name.
 pub(super) fn value(metrics: &str, name: &str) -> Option<f64> {
     metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }
@@ -32,6 +32,15 @@ pub(super) fn disk_limit(metrics: &str) -> Option<Finding> {
         "operations" => finding.advise("Commits queue. Give the volume more IOPS."),
         "bandwidth" => finding.advise("Commits queue. Give the volume more throughput."),
         _ => finding,
+    })
+}
+
+/// `None` unless the node's group depends on one zone.
+pub(super) fn zone_majority(metrics: &str) -> Option<Finding> {
+    let faults = value(metrics, r#"ferricstore_cluster_faults{kind="zone_majority"}"#)?;
+    (faults > 0.0).then(|| {
+        Finding::new("zones", "the loss of one zone would leave no majority")
+            .advise("Spread the voters over three zones. `cluster status` shows where they are.")
     })
 }
 

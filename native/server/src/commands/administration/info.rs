@@ -134,6 +134,7 @@ fn server(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("configured_hz", 10);
     text.field("executable", executable.display());
     text.field("config_file", server.node.settings.path().display());
+    text.field("availability_zone", server.config().zone());
 }
 
 fn clients(text: &mut Text, ctx: &mut Context<'_, '_>) {

@@ -175,8 +175,9 @@ fn introduce(ctx: &mut Context<'_, '_>) {
     let is_replica =
         roles::master_of(ctx).is_some() || crate::features::replicaof::as_replica(ctx).is_some();
     let role = if is_replica { "replica" } else { "master" };
+    let zone = ctx.caller.server.config().zone();
     let reply = &mut *ctx.reply;
-    reply.map(if service.is_sentinel() { 6 } else { 7 });
+    reply.map(6 + usize::from(!service.is_sentinel()) + usize::from(!zone.is_empty()));
     reply.bulk_str("server");
     reply.bulk_str("redis");
     reply.bulk_str("version");
@@ -193,6 +194,10 @@ fn introduce(ctx: &mut Context<'_, '_>) {
     }
     reply.bulk_str("modules");
     put_modules(reply);
+    if !zone.is_empty() {
+        reply.bulk_str("availability_zone");
+        reply.bulk_str(&zone);
+    }
 }
 
 fn ping(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {

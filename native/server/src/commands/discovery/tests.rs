@@ -157,6 +157,20 @@ fn a_single_server_has_all_slots_at_the_address_that_the_client_used() {
 }
 
 #[test]
+fn info_and_hello_name_the_zone_while_one_is_set() {
+    let fixture = server(None, &[("availability-zone", "east")]);
+    Client::of(&fixture, CLUSTER).expect(&[
+        ("INFO server", " availability_zone:east "),
+        ("HELLO 2", "*16 $6 server"),
+        (r#"CONFIG SET availability-zone "a\r\nrole:x""#, "must be a line of text"),
+        ("HELLO 3", "$17 availability_zone $4 east "),
+        (r#"CONFIG SET availability-zone """#, "+OK"),
+        ("INFO server", " availability_zone: "),
+        ("HELLO 3", "%7 $6 server"),
+    ]);
+}
+
+#[test]
 fn announced_addresses_replace_the_real_ones() {
     let announced = [
         ("announce-host", "store.example"),

@@ -40,13 +40,9 @@ pub fn tend_groups(server: &Server) -> Result<(), String> {
     } else if !server.serves() || !server.forwards() {
         return saved;
     }
-    let record = correct_record(server)?;
-    if server.groups().routes.load().is_displaced {
-        return Err(format!(
-            "another cluster has taken the place of group {}, and gets its commands; stop this \
-             one, or else stop that one and run `cluster meet NODE --force` here",
-            record.id()
-        ));
+    correct_record(server)?;
+    if let Some(displacement) = server.groups().routes.load().displacement(server.node_name()) {
+        return Err(displacement);
     }
     copy_first_catalog(server, &mut upkeep).and(copy_first_libraries(server)).and(saved)
 }

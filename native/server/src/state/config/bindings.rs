@@ -8,6 +8,7 @@ use ferric_commands::database_set::DatabaseSet;
 use ferric_commands::eviction::POLICIES;
 use ferric_commands::notifications::EventFilter;
 use ferric_config::parse_redis_size;
+use ferric_runtime::sync::RwLock;
 use ferric_values::numbers::{parse_f64, parse_i64};
 
 use super::source::SourceSettings;
@@ -117,6 +118,10 @@ pub(crate) fn of(parameter: &str) -> Option<Binding> {
             |c| c.eviction().databases().text().into(),
             |list| database_list(list, |c| c.eviction().databases()),
         ),
+        "availability-zone" => Text(|c| c.zone().into(), |name| zone(name, |c| &c.zone)),
+        "cluster-preferred-zone" => {
+            Text(|c| c.preferred_zone().into(), |name| zone(name, |c| &c.preferred_zone))
+        }
         "client-output-buffer-limit" => Text(|c| c.output_limits().text().into(), output_limits),
         "latency-tracking-info-percentiles" => Text(show_percentiles, percentiles),
         "masterauth" => Text(|_| Vec::new(), |word| source(word, |it| &mut it.login[1])),
@@ -170,6 +175,16 @@ fn source(value: &[u8], field: fn(&mut SourceSettings) -> &mut Vec<u8>) -> Resul
 fn database_list(value: &[u8], set: fn(&Config) -> &DatabaseSet) -> Result<Change, String> {
     let databases = databases::parse(value)?;
     Ok(Box::new(move |config| set(config).set(&databases)))
+}
+
+/// A zone's name must fit on a line of INFO and of the settings file.
+fn zone(value: &[u8], field: fn(&Config) -> &RwLock<String>) -> Result<Change, String> {
+    const MAX_BYTES: usize = 255;
+    let name = String::from_utf8(value.to_vec())
+        .ok()
+        .filter(|name| name.len() <= MAX_BYTES && !name.contains(char::is_control))
+        .ok_or_else(|| format!("argument must be a line of text of at most {MAX_BYTES} bytes"))?;
+    Ok(Box::new(move |config| *field(config).write() = name))
 }
 
 fn events(value: &[u8]) -> Result<Change, String> {

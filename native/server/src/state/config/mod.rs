@@ -52,6 +52,8 @@ pub struct Config {
     /// When Redis would write a snapshot (`save`).
     save_points: RwLock<Vec<u8>>,
     source: RwLock<source::SourceSettings>,
+    zone: RwLock<String>,
+    preferred_zone: RwLock<String>,
     limits: Limits,
     tunables: Tunables,
     events: EventFilter,
@@ -83,6 +85,8 @@ impl Config {
             percentiles: RwLock::default(),
             save_points: RwLock::default(),
             source: RwLock::default(),
+            zone: RwLock::default(),
+            preferred_zone: RwLock::default(),
             limits: Limits::new(options.databases),
             tunables: Tunables::default(),
             events: EventFilter::default(),
@@ -176,6 +180,16 @@ impl Config {
     /// The command latency percentiles that INFO shows (`latency-tracking-info-percentiles`).
     pub(crate) fn percentiles(&self) -> Vec<f64> {
         self.percentiles.read().clone()
+    }
+
+    /// This node's zone (`availability-zone`); empty if none is set.
+    pub fn zone(&self) -> String {
+        self.zone.read().clone()
+    }
+
+    /// The zone that attracts the leader (`cluster-preferred-zone`); empty if none is set.
+    pub fn preferred_zone(&self) -> String {
+        self.preferred_zone.read().clone()
     }
 
     /// Sizes at which encodings change.

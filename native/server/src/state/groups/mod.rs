@@ -162,6 +162,13 @@ impl Groups {
         self.routes.load().loss()
     }
 
+    /// Why the store of the node with this name is not the one that its group needs.
+    pub fn wrong_data(&self, name: &str) -> Option<String> {
+        let routes = self.routes.load();
+        // A former leader's record may be out of date, so the map has to agree.
+        routes.loss().or_else(|| routes.displacement(name).filter(|_| routes.own.is_none()))
+    }
+
     /// Whether the map gives this slot to another group.
     pub(crate) fn is_foreign_slot(&self, slot: u16) -> bool {
         let routes = self.routes.load();

@@ -140,6 +140,22 @@ impl Routes {
         self.loss.clone()
     }
 
+    /// Why the node with this name serves none of its data, if another cluster has its group.
+    pub(crate) fn displacement(&self, name: &str) -> Option<String> {
+        let id = self.record.id();
+        self.is_displaced.then(|| match self.map.group_of(name).map(Group::id) {
+            Some(listed) if listed != id => format!(
+                "this node belongs to group {listed}, but has the data of group {id}; stop the \
+                 nodes of group {listed}, and give them their own volumes or restore the backup's \
+                 directory group-{listed}"
+            ),
+            _ => format!(
+                "another cluster has taken the place of group {id}, and gets its commands; stop \
+                 this one, or else stop that one and run `cluster meet NODE --force` here"
+            ),
+        })
+    }
+
     /// The error line for a command that has timed out waiting on the leader.
     pub(crate) fn stalled(&self) -> String {
         if let Some(loss) = self.loss() {
