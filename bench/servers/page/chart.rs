@@ -20,13 +20,32 @@ struct Bar {
 /// One bar for each row of the tables' `ratio` columns; `None` if there is no such row.
 pub fn ratios(title: &str, tables: &[Table]) -> Option<String> {
     let groups: Vec<_> = tables.iter().map(|table| (&table.section, bars(table))).collect();
+    draw(title, &groups, "fastest peer")
+}
+
+/// One bar for each of `rows`, which have the form `LOAD | SERVER | LABEL` and name the same server;
+/// `None` if the table lacks one.
+pub fn selected(title: &str, table: &Table, rows: &[&str]) -> Option<String> {
+    let mut all = bars(table);
+    let mut chosen = Vec::new();
+    let mut peer = "";
+    for row in rows {
+        let [load, server, label] = row.split(" | ").collect::<Vec<_>>()[..] else { return None };
+        let at = all.iter().position(|bar| bar.label == format!("{load}, server {server}"))?;
+        chosen.push(Bar { label: label.into(), ..all.remove(at) });
+        peer = server;
+    }
+    draw(title, &[(&None, chosen)], peer)
+}
+
+fn draw(title: &str, groups: &[(&Option<String>, Vec<Bar>)], peer: &str) -> Option<String> {
     let largest =
         groups.iter().flat_map(|(_, bars)| bars).map(|bar| bar.highest).reduce(f64::max)?;
     let x = |ratio: f64| LABEL_WIDTH + ratio / largest.max(1.0) * BAR_WIDTH;
 
     let mut body = text(10.0, 22.0, r#"font-size="15" font-weight="bold""#, title);
     let mut y = TOP;
-    for (section, bars) in &groups {
+    for (section, bars) in groups {
         if let Some(section) = section {
             body += &text(10.0, y + 16.0, r#"font-weight="bold""#, section);
             y += ROW_HEIGHT;
@@ -49,7 +68,7 @@ pub fn ratios(title: &str, tables: &[Table]) -> Option<String> {
     }
     body +=
         &format!("<path d=\"M{:.1} {TOP}V{y}\" stroke=\"#555\" stroke-dasharray=\"3\"/>\n", x(1.0));
-    body += &text(x(1.0), y + 15.0, r#"text-anchor="middle""#, "fastest peer");
+    body += &text(x(1.0), y + 15.0, r#"text-anchor="middle""#, peer);
     Some(format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{WIDTH}\" height=\"{}\" \
          font-family=\"sans-serif\" font-size=\"12\">\n\
@@ -66,7 +85,7 @@ fn bars(table: &Table) -> Vec<Bar> {
         let cell = row.get(column("ratio")?)?;
         let mut numbers = cell.split([' ', '(', '–', ')']).filter_map(|word| word.parse().ok());
         let mut label = (*row.first()?).to_owned();
-        for name in ["pipeline", "clients"] {
+        for name in ["pipeline", "clients", "server"] {
             if let Some(value) = column(name).and_then(|at| row.get(at)) {
                 label += &format!(", {name} {value}");
             }
@@ -96,6 +115,15 @@ mod tests {
         let tables = parse("| c | pipeline | ratio |\n|---|\n| GET | 16 | 1.50 (1.25–2.00) |\n");
         let label = "GET, pipeline 16".to_owned();
         assert_eq!(bars(&tables[0]), [Bar { label, median: 1.5, lowest: 1.25, highest: 2.0 }]);
+    }
+
+    #[test]
+    fn a_selection_has_only_its_rows_and_needs_them_all() {
+        let rows = "| SET | log | 0.90 (0.80–1.00) |\n| SET | Redis | 3.00 (2.00–4.00) |\n";
+        let tables = parse(&format!("| load | server | ratio |\n|---|\n{rows}"));
+        let svg = selected("Title", &tables[0], &["SET | Redis | Writes"]).unwrap();
+        assert!(svg.contains(">Writes<") && svg.contains(">3.00<") && !svg.contains(">0.90<"));
+        assert_eq!(selected("Title", &tables[0], &["SET | Redis | a", "GET | Redis | b"]), None);
     }
 
     #[test]

@@ -4,7 +4,8 @@
 //!
 //! - `@machine` becomes the hardware, the commit and the versions of the peers;
 //! - `@run ARGUMENTS` becomes the command and the tables that `scripts/bench ARGUMENTS` prints;
-//! - `@chart NAME TITLE` becomes a chart of the ratios in the tables of the previous `@run`.
+//! - `@chart NAME TITLE` becomes a chart of the ratios in the tables of the previous `@run`;
+//! - `@bar LOAD | SERVER | LABEL` lines limit the next chart to these rows of the first table.
 
 mod chart;
 mod tables;
@@ -75,16 +76,25 @@ fn measure_all(options: &Options) -> Result<(), Failure> {
 fn render() -> Result<(), Failure> {
     let mut page = format!("<!-- Written by `scripts/bench all` from {TEMPLATE}. -->\n");
     let mut latest: Vec<Table> = Vec::new();
-    for line in fs::read_to_string(TEMPLATE)?.lines() {
+    let template = fs::read_to_string(TEMPLATE)?;
+    let mut bars = Vec::new();
+    for line in template.lines() {
         if line == "@machine" {
             page += &saved_output(MACHINE)?;
         } else if let Some(arguments) = line.strip_prefix("@run ") {
             latest = tables::parse(&saved_output(arguments)?);
             page += &format!("```sh\nscripts/bench {arguments}\n```\n");
             page += &tables::render(&latest);
+        } else if let Some(row) = line.strip_prefix("@bar ") {
+            bars.push(row);
         } else if let Some(rest) = line.strip_prefix("@chart ") {
             let (name, title) = rest.split_once(' ').ok_or("@chart needs a name and a title")?;
-            let svg = chart::ratios(title, &latest).ok_or(format!("no ratios for chart {name}"))?;
+            let svg = match latest.first() {
+                Some(table) if !bars.is_empty() => chart::selected(title, table, &bars),
+                _ => chart::ratios(title, &latest),
+            };
+            bars.clear();
+            let svg = svg.ok_or(format!("no ratios for chart {name}"))?;
             fs::write(format!("docs/images/{name}.svg"), svg)?;
             page += &format!("![{title}](images/{name}.svg)\n");
         } else {
