@@ -14,6 +14,7 @@ x-settings: &settings
   # One space stands for "not set", because podman-compose 1.0 has no empty default.
   FERRICSTORE_REDIS_CLUSTER_PORT: ${FERRICSTORE_REDIS_CLUSTER_PORT:- }
   FERRICSTORE_SENTINEL_PORT: ${FERRICSTORE_SENTINEL_PORT:- }
+  FERRICSTORE_SENTINEL_DATA_PORT: ${FERRICSTORE_SENTINEL_DATA_PORT:- }
   FERRICSTORE_SENTINEL_MASTERS: ${FERRICSTORE_SENTINEL_MASTERS:- }
   FERRICSTORE_SENTINEL_PASSWORD: ${FERRICSTORE_SENTINEL_PASSWORD:- }
   # The entry point keeps the given secrets in these files, or generates them once.

@@ -1,11 +1,12 @@
-# Lets clients outside the Compose network connect in Redis Cluster mode (ports 7101 to 7103) or
-# Sentinel mode (7201 to 7203, which send them to 7001 to 7003). In the repository's root:
+# Lets clients outside the Compose network connect in Redis Cluster mode (ports 7101 to 7103), in
+# Sentinel mode (7201 to 7203) or with a list of nodes (7001 to 7003). In the repository's root:
 #   docker compose -f docker-compose.yml -f deploy/compose-discovery.yml up -d
 # For clients on other machines, set ANNOUNCE_HOST to this machine's name, and PUBLISH_ON=0.0.0.0.
 x-discovery: &discovery
   FERRICSTORE_ANNOUNCE_HOST: ${ANNOUNCE_HOST:-127.0.0.1}
   FERRICSTORE_REDIS_CLUSTER_PORT: "7379"
   FERRICSTORE_SENTINEL_PORT: "26379"
+  FERRICSTORE_SENTINEL_DATA_PORT: "6383"
 
 services:
   ferricstore:

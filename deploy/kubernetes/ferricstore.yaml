@@ -141,7 +141,6 @@ spec:
             - { name: FERRICSTORE_DISTRIBUTION, value: "off" }
             - { name: FERRICSTORE_HEALTH_PORT, value: "6380" }
             - { name: FERRICSTORE_PORT, value: "6379" }
-            - { name: FERRICSTORE_SENTINEL_DATA_PORT, value: "6383" }
             # Kubernetes copies this label from the machine, by default from version 1.35 on.
             - name: FERRICSTORE_AVAILABILITY_ZONE
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }

@@ -282,6 +282,11 @@ class Discovery(unittest.TestCase):
         ]:
             self.assertLessEqual({7379, 26379, 6383}, {port[field] for port in ports})
 
+    def test_the_port_for_lists_of_nodes_opens_by_itself_and_only_on_request(self):
+        node = container(render("settings: {SENTINEL_DATA_PORT: 7383}"))
+        self.assertIn(7383, {port["containerPort"] for port in node["ports"]})
+        self.assertNotIn("SENTINEL", str(container(render("settings: {}"))).upper())
+
     def test_replicas_cannot_announce_one_host(self):
         with self.assertRaisesRegex(ValueError, "ANNOUNCE_HOST"):
             render("settings: {ANNOUNCE_HOST: store.example}")

@@ -110,7 +110,7 @@ settings:
   REDIS_CLUSTER_PORT: ""
   REDIS_CLUSTER_TLS: ""
   SENTINEL_PORT: ""
-  SENTINEL_DATA_PORT: 6383
+  SENTINEL_DATA_PORT: ""
   SENTINEL_TLS: ""
   SENTINEL_MASTERS: ""
   ANNOUNCE_HOST: ""
@@ -125,6 +125,9 @@ settings:
   TRACE_RATIO: ""
   SCRIPTING: ""
   BIND_SCHEDULERS: ""
+  SAVE_RDB: ""
+  RDB_DIR: ""
+  DBFILENAME: ""
   # END GENERATED
 # Redis's parameters, as options of the start: ["--notify-keyspace-events", "KEA"]
 args: []

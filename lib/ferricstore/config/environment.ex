@@ -78,7 +78,7 @@ defmodule FerricStore.Config.Environment do
     for {kind, port, tls?} <- [
           {:cluster, values.redis_cluster_port, values.redis_cluster_tls},
           {:sentinel, values.sentinel_port, values.sentinel_tls},
-          {:sentinel_data, values.sentinel_port && values.sentinel_data_port, values.sentinel_tls}
+          {:sentinel_data, values.sentinel_data_port, values.sentinel_tls}
         ],
         port != nil,
         do: {kind, port, if(tls?, do: tls_files(values))}

@@ -26,7 +26,7 @@ impl Announcement {
         let (host, sentinel_port) = (text("announce-host"), port("sentinel-port"));
         Announcement {
             host: if host.is_empty() { default_host.to_owned() } else { host },
-            port: sentinel_port.and(port("sentinel-data-port")).unwrap_or(0),
+            port: port("sentinel-data-port").unwrap_or(0),
             cluster_port: port("redis-cluster-port").unwrap_or(0),
             sentinel_port: sentinel_port.unwrap_or(0),
             tls_port: number("tls-port").unwrap_or(0),
@@ -82,6 +82,9 @@ mod tests {
                 "::1 0 3 0 0",
             ),
             ("PORT=6383", " 0 0 0 0"),
+            ("SENTINEL_DATA_PORT=6383", " 6383 0 0 0"),
+            ("SENTINEL_DATA_PORT=6383 PORT=0 TLS_PORT=9", " 0 0 0 9"),
+            ("SENTINEL_DATA_PORT=6383 PORT=0 TLS_PORT=9 SENTINEL_TLS=no", " 6383 0 0 9"),
         ] {
             assert_eq!(announced(variables).as_deref(), Ok(expected), "{variables}");
             let parsed = super::Announcement::parse(expected).expect("its own text");

@@ -72,6 +72,12 @@ impl Environment {
         paths.chain(secrets).filter_map(resolve).collect()
     }
 
+    /// Whether a setting has a value that does not come from its default.
+    pub(crate) fn is_given(&self, name: &str) -> bool {
+        let setting = table::get(name);
+        setting.variables().any(|variable| setting.kind.clean(self.raw(&variable)) != Ok(""))
+    }
+
     /// How a message names the origin of a setting's value.
     pub(crate) fn source(&self, name: &str) -> String {
         self.source_of(&table::get(name).variable().unwrap_or_default())

@@ -102,8 +102,7 @@ mod tests {
     }
 
     /// The settings that the chart's templates read themselves.
-    const CHART_NEEDS: [&str; 5] =
-        ["port", "health-port", "cluster-port", "data-dir", "sentinel-data-port"];
+    const CHART_NEEDS: [&str; 4] = ["port", "health-port", "cluster-port", "data-dir"];
 
     fn chart_defaults() -> String {
         let line = |setting: &Setting| {

@@ -12,6 +12,8 @@ pub enum Access {
     Mutable,
     /// Changes it once the listeners have accepted the value. The change is not saved.
     Listener,
+    /// Validates the value and shows it in CONFIG GET until the next start. It has no effect.
+    Ignored,
     /// Accepts only its current value: Redis can change it, FerricStore cannot.
     Fixed,
     /// Refuses it, as Redis does.

@@ -52,6 +52,7 @@ impl Settings {
         let mut settings =
             Settings { values, parameters: Vec::new(), cluster: None, warnings: Vec::new() };
         settings.cluster = Cluster::of(&settings, env)?;
+        settings.close_unwanted_data_port(env);
         settings.check_ports(env)?;
         settings.s3_options()?;
         if let Some(Err(why)) = settings.get("archive").text().map(ferric_bucket::Location::parse) {
@@ -59,7 +60,7 @@ impl Settings {
         }
         settings.cloud_tier()?;
         settings.parameters = settings.collect_parameters(env);
-        settings.warnings = settings.collect_warnings(env);
+        settings.warnings.extend(settings.collect_warnings(env));
         Ok(settings)
     }
 
@@ -136,13 +137,34 @@ impl Settings {
         }
     }
 
+    /// The default of `sentinel-data-port` applies only beside a Sentinel.
+    fn close_unwanted_data_port(&mut self, env: &Environment) {
+        const NAME: &str = "sentinel-data-port";
+        if *self.get("sentinel-port") != Value::None {
+            return;
+        }
+        if env.is_given(NAME) {
+            if *self.get("port") != Value::Integer(0) || env.is_given("sentinel-tls") {
+                return;
+            }
+            // The chart of 0.3.0 always sets it, and an upgrade must not open a way around TLS.
+            self.warnings.push(format!(
+                "{} stays closed, because the ordinary port is; to open it, set {} to yes or no",
+                env.source(NAME),
+                env.source("sentinel-tls")
+            ));
+        }
+        for (_, value) in self.values.iter_mut().filter(|(setting, _)| setting.name == NAME) {
+            *value = Value::None;
+        }
+    }
+
     fn check_ports(&self, env: &Environment) -> Result<(), String> {
         let own = self.cluster.as_ref().map(|cluster| cluster.own.port);
         let mut taken: Vec<(&str, u16)> = Vec::new();
         for name in ["port", "tls-port", "health-port", "http-port", "https-port"]
             .into_iter()
-            .chain(["redis-cluster-port", "sentinel-port"])
-            .chain((*self.get("sentinel-port") != Value::None).then_some("sentinel-data-port"))
+            .chain(["redis-cluster-port", "sentinel-port", "sentinel-data-port"])
             .chain(self.is_distributed().then_some("distribution-port"))
         {
             let Some(port @ 1..) = self.get(name).integer::<u16>() else { continue };

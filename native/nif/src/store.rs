@@ -442,10 +442,11 @@ fn umask(mask: nix::libc::mode_t) -> nix::libc::mode_t {
     stat::umask(Mode::from_bits_truncate(mask)).bits()
 }
 
-/// Disconnects the clients that are due to be closed.
+/// Disconnects the clients that are due to be closed, and starts a save that is due.
 #[rustler::nif]
 fn dismiss(env: Env<'_>, store: ResourceArc<Store>) -> Atom {
     store.server().dismiss(steady_ms());
+    ferric_server::export::save_if_due(&store.server());
     waiting::deliver_here(env);
     atoms::ok()
 }

@@ -47,6 +47,7 @@ pub mod executor {
 pub mod export {
     pub use crate::features::export::*;
     pub use crate::state::export::summary::{Error, Summary};
+    pub use crate::state::redis_files::RedisFiles;
 }
 
 /// The groups of a sharded cluster: their splits and moves, and their data directories.

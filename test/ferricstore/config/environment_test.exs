@@ -105,10 +105,11 @@ defmodule FerricStore.Config.EnvironmentTest do
                {"maxmemory-samples", "5"},
                {"cluster-read-staleness-ms", "0"},
                {"redis-cluster-tls", "no"},
-               {"sentinel-data-port", "6383"},
                {"sentinel-tls", "no"},
                {"sentinel-masters", "mymaster"},
-               {"tls-replication", "no"}
+               {"tls-replication", "no"},
+               {"save-rdb", "no"},
+               {"dbfilename", "dump.rdb"}
              ]
            ]
 
@@ -227,10 +228,11 @@ defmodule FerricStore.Config.EnvironmentTest do
                {"maxmemory-samples", "10"},
                {"cluster-read-staleness-ms", "0"},
                {"redis-cluster-tls", "no"},
-               {"sentinel-data-port", "6383"},
                {"sentinel-tls", "no"},
                {"sentinel-masters", "mymaster"},
-               {"tls-replication", "no"}
+               {"tls-replication", "no"},
+               {"save-rdb", "no"},
+               {"dbfilename", "dump.rdb"}
              ]
            ]
 

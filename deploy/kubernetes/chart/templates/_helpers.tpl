@@ -97,8 +97,9 @@ app.kubernetes.io/instance: {{ include "ferricstore.groupName" . | quote }}
 {{ $name }}: {{ . }}
 {{- end }}
 {{- end }}
-{{- if include "ferricstore.setting" (list $ "SENTINEL_PORT") }}
-sentinel-data: {{ int (include "ferricstore.setting" (list $ "SENTINEL_DATA_PORT")) }}
+{{- $dataPort := include "ferricstore.setting" (list $ "SENTINEL_DATA_PORT") }}
+{{- if or $dataPort (include "ferricstore.setting" (list $ "SENTINEL_PORT")) }}
+sentinel-data: {{ int ($dataPort | default 6383) }}
 {{- end }}
 {{- end }}
 
@@ -140,7 +141,6 @@ sentinel-data: {{ int (include "ferricstore.setting" (list $ "SENTINEL_DATA_PORT
 {{- $_ := set $defaults "HEALTH_PORT" "6380" }}
 {{- $_ := set $defaults "CLUSTER_PORT" "6381" }}
 {{- $_ := set $defaults "DATA_DIR" "/data" }}
-{{- $_ := set $defaults "SENTINEL_DATA_PORT" "6383" }}
 {{- /* END GENERATED */}}
 {{- /* The chart's own defaults. */}}
 {{- $_ := set $defaults "DISTRIBUTION" "off" }}

@@ -130,6 +130,8 @@ pub enum Trait {
     NeedsStore,
     /// Reports subscriptions, which clients of Redis Cluster add up over all nodes.
     CountsSubscribers,
+    /// Runs on the receiving node if that has an RDB file.
+    SavesFile,
     /// Counts or lists the keys of a database.
     ListsKeys,
     /// Changes how the connection's later commands run on the leader.

@@ -109,6 +109,7 @@ pub(super) fn routing_traits(full_name: &str, command: &Command) -> [Option<Trai
     let own = match full_name {
         "wait" | "waitaof" => Some(Trait::WaitsForReplicas),
         "sort" | "sort_ro" => Some(Trait::HasKeyPatterns),
+        "save" => Some(Trait::SavesFile),
         "select" => Some(Trait::Selects),
         "auth" => Some(Trait::EndsWithPassword),
         "watch" => Some(Trait::Watches),

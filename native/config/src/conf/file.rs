@@ -120,7 +120,10 @@ impl Files {
             if line.is_empty() {
                 continue;
             }
-            let mut words = split(line).map_err(|why| format!("{location}: {why}"))?;
+            let mut words = split(line).map_err(|why| {
+                let name = line.split([' ', '\t', '"', '\'']).next().unwrap_or_default();
+                format!("{location}: {name}: {why}")
+            })?;
             let name = words.remove(0).to_ascii_lowercase();
             if name == "include" {
                 words.iter().try_for_each(|pattern| self.include(pattern, &location, depth))?;

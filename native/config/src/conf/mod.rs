@@ -17,9 +17,9 @@ use file::Directive;
 use crate::environment::{Environment, PARAMETERS};
 use crate::setting::{Access, Setting, variable_for};
 use crate::table::{self, named_by};
-use crate::value::{Kind, words};
+use crate::value::{Kind, Value, words};
 
-/// Validates a parameter whose syntax only the server knows, such as `notify-keyspace-events`.
+/// Validates a directive whose syntax only the server knows, such as `notify-keyspace-events`.
 pub type Check<'c> = &'c dyn Fn(&str, &str) -> Result<(), String>;
 
 /// The changes that command-line arguments make to the environment.
@@ -75,9 +75,9 @@ impl Reader {
         match (name, &*value.to_ascii_lowercase()) {
             ("appendfsync", "always") => self.set("durability", "quorum", &source),
             ("appendfsync", "everysec" | "no") => self.set("durability", "async", &source),
-            ("appendfsync", _) => return fail("the value must be always, everysec or no"),
-            // Every write is persisted, whatever these say.
-            ("appendonly" | "dbfilename", _) => {}
+            ("appendfsync", _) => return fail(&format!("{value:?} is not always, everysec or no")),
+            // Every write is persisted, whatever this says.
+            ("appendonly", _) => {}
             // In Redis, 0 selects the default peer port, and disables TLS.
             ("cluster-port", "0") => {}
             ("tls-port", "0") => self.set(name, "", &source),
@@ -87,8 +87,18 @@ impl Reader {
                 self.overrides.notes.push("daemonize is ignored: use `daemon` for that".to_owned());
             }
             ("enable-debug-command", "no") => self.disabled.push("debug".to_owned()),
-            ("rename-command", _) => self.disabled.push(directive.values[0].clone()),
-            ("user", _) => self.users.push(value),
+            ("rename-command", _) => {
+                check(name, &directive.values[0]).or_else(|why| fail(&why))?;
+                self.disabled.push(directive.values[0].clone());
+            }
+            ("user", _) => {
+                check(name, &value).or_else(|why| fail(&why))?;
+                let user = value.split(' ').next().unwrap_or_default();
+                if self.users.iter().any(|other| other.split(' ').next() == Some(user)) {
+                    return fail(&format!("Duplicate user '{user}'"));
+                }
+                self.users.push(value);
+            }
             _ => return self.take_setting(name, value, source, check),
         }
         Ok(())
@@ -111,6 +121,14 @@ impl Reader {
             Some(setting) if setting.variable().is_some() => {
                 self.set(setting.name, &value, &source)
             }
+            Some(setting) if setting.access == Access::Ignored => {
+                // A value that has no effect need not be valid.
+                let shown = setting.kind.normalize(&value);
+                self.parameters.extend(shown.map(|shown| (setting.name, shown)));
+                if !setting.default.eq_ignore_ascii_case(&value) {
+                    self.ignored.insert(name.to_owned());
+                }
+            }
             Some(constant) if constant.default.eq_ignore_ascii_case(&value) => {}
             None if named_by(&variable_for(name)).is_some() => self.set(name, &value, &source),
             None if !ignored::is_known(name) => {
@@ -131,7 +149,10 @@ impl Reader {
         let (name, kind) = (setting.parameter.unwrap_or(setting.name), setting.parameter_kind);
         let mut value = kind.normalize(value).map_err(|it| setting.invalid(source, value, &it))?;
         if kind == Kind::Text {
-            check(name, &value).map_err(|why| format!("{source}: {why}"))?;
+            check(name, &value).map_err(|why| match setting.is_secret {
+                true => format!("{source}: {why}"),
+                false => format!("{source} {value:?}: {why}"),
+            })?;
         }
         // These accumulate over several lines; `save ""` starts again.
         if matches!(name, "save" | "client-output-buffer-limit")
@@ -163,13 +184,18 @@ impl Reader {
         }
     }
 
-    fn resolve_paths(&mut self) -> Result<(), String> {
+    fn resolve_paths(&mut self, env: &Environment) -> Result<(), String> {
         let mut base = PathBuf::new();
         if let Some((dir, source)) = self.paths.get_mut("data-dir") {
             base = std::path::absolute(&dir).map_err(|error| format!("{source}: {error}"))?;
             let (data, note) = directory::store_dir(&base);
             *dir = data.display().to_string();
             self.overrides.notes.extend(note);
+            // Backup jobs go on looking in Redis's directory.
+            if data != base && env.value(table::get("rdb-dir")) == Ok(Value::None) {
+                let place = (base.display().to_string(), source.clone());
+                self.paths.entry("rdb-dir").or_insert(place);
+            }
         }
         for (name, (path, source)) in std::mem::take(&mut self.paths) {
             self.note_precedence(table::get(name));
@@ -180,7 +206,7 @@ impl Reader {
     }
 
     fn finish(mut self, env: &Environment) -> Result<Overrides, String> {
-        self.resolve_paths()?;
+        self.resolve_paths(env)?;
         if !self.disabled.is_empty() {
             let variable = variable_for("disabled-commands");
             let given = self.overrides.variables.get(&variable).map_or("", String::as_str);

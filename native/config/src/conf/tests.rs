@@ -115,7 +115,10 @@ fn errors_name_the_directive() {
         ("protected-mode maybe", "true or false"),
         ("durability often", "quorum or async"),
         ("databases many", "a whole number"),
-        ("save wrong", ": no"),
+        ("save wrong", "\"wrong\": no"),
+        ("user wrong", ": no"),
+        ("rename-command wrong \"\"", ": no"),
+        ("tls-auth-clients-user CN", "send AUTH"),
         ("port", "missing"),
     ] {
         let error = load(&[line], &[]).err().expect(line);
@@ -123,4 +126,32 @@ fn errors_name_the_directive() {
         assert!(error.contains(why) && error.starts_with(&flag), "{error}");
     }
     assert!(load(&["replicaof no one", "min-replicas-to-write 0"], &[]).is_ok());
+}
+
+#[test]
+fn valkeys_directives_are_read() {
+    let lines = [
+        "primaryauth secret",
+        "dual-channel-replication-enabled yes",
+        "log-format json",
+        "bio-cpulist 1,3",
+        "tls-auth-clients-user off",
+        "tls-ciphers \"\"",
+        "search.reader-threads 4",
+        "repl-backlog-size 1kb",
+    ];
+    let parameters = load(&lines, &[]).expect("valid").parameters;
+    for (name, value) in [("masterauth", "secret"), ("repl-backlog-size", "1024")] {
+        assert!(parameters.contains(&(name.into(), value.into())), "{name}");
+    }
+}
+
+#[test]
+fn snapshots_stay_in_the_directory_of_redis_when_the_store_is_below_it() {
+    let dir = std::env::temp_dir().join(format!("ferricstore-rdb-dir-{}", std::process::id()));
+    std::fs::create_dir_all(dir.join("appendonlydir")).expect("a folder");
+    let line = format!("dir {}", dir.display());
+    assert_eq!(shown(&[&line], "rdb-dir"), dir.display().to_string());
+    assert_eq!(shown(&[&line, "rdb-dir /other"], "rdb-dir"), "/other");
+    std::fs::remove_dir_all(&dir).expect("removed");
 }

@@ -415,7 +415,10 @@ const DISCOVERY: &[Setting] = &[
         .doc("Port on which this node answers like a Redis Sentinel. Redis uses 26379.")
         .config("sentinel-port", Immutable),
     setting("sentinel-data-port", PORT, "6383")
-        .doc("Port to which the Sentinel sends its clients. It is open if `sentinel-port` is set.")
+        .doc(
+            "Port on which only the leader calls itself a master, for Sentinel clients and for \
+             those with a list of nodes. It is open if it or `sentinel-port` is set.",
+        )
         .config("sentinel-data-port", Immutable),
     setting("sentinel-tls", Bool, "no")
         .doc("Whether those two ports use TLS, with the certificate of the TLS settings.")
@@ -451,10 +454,12 @@ const MIGRATION: &[Setting] = &[
     setting("masteruser", Text, "")
         .doc("User with which `REPLICAOF` logs in to the source. `CONFIG GET` does not show it.")
         .config("masteruser", Mutable)
+        .alias("primaryuser")
         .secret(),
     setting("masterauth", Text, "")
         .doc("Password of that user, or of the source's default user. It is not shown either.")
         .config("masterauth", Mutable)
+        .alias("primaryauth")
         .secret(),
     setting("tls-replication", Bool, "no")
         .doc(
@@ -520,8 +525,19 @@ const RUNTIME: &[Setting] = &[
 ];
 
 const COMPATIBILITY: &[Setting] = &[
-    parameter("save", Text, "")
-        .doc("Redis's snapshot schedule. It has no effect: every write is in the log."),
+    setting("save-rdb", Bool, "no")
+        .doc("Whether `SAVE`, `BGSAVE` and the `save` schedule write an RDB file, for backup jobs.")
+        .config("save-rdb", Immutable),
+    setting("rdb-dir", Directory, "")
+        .doc("Directory of that file. Defaults to Redis's `dir`, or else to the data directory.")
+        .config("rdb-dir", Immutable),
+    setting("dbfilename", Text, "dump.rdb")
+        .doc("Name of that file.")
+        .config("dbfilename", Immutable),
+    parameter("save", Text, "").doc(
+        "When `save-rdb` writes the file by itself: pairs of seconds and changes. Durability does \
+         not depend on it.",
+    ),
     parameter("hash-max-listpack-entries", COUNT, "512")
         .doc("Maximum number of fields of a hash that `OBJECT ENCODING` calls `listpack`.")
         .alias("hash-max-ziplist-entries"),

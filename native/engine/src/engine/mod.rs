@@ -318,6 +318,11 @@ impl Engine {
         self.core.log.is_reached(lsn)
     }
 
+    /// The number of writes since the store was opened, without those of another leader.
+    pub fn write_count(&self) -> u64 {
+        self.core.log.writes()
+    }
+
     /// The position that is durable once everything written so far is.
     pub fn written(&self) -> Lsn {
         self.core.log.written()

@@ -9,8 +9,15 @@ use ferric_values::pattern::is_option;
 pub(crate) const HIDDEN: &[u8] = b"(redacted)";
 
 /// Parameters whose values are secret.
-const SECRET_PARAMETERS: [&str; 5] =
-    ["requirepass", "masterauth", "masteruser", "tls-key-file-pass", "tls-client-key-file-pass"];
+const SECRET_PARAMETERS: [&str; 7] = [
+    "requirepass",
+    "masterauth",
+    "masteruser",
+    "primaryauth",
+    "primaryuser",
+    "tls-key-file-pass",
+    "tls-client-key-file-pass",
+];
 
 /// The positions of a command's secret arguments.
 pub(crate) fn secrets(entry: &CommandEntry, args: Args<'_>) -> Vec<usize> {

@@ -64,11 +64,12 @@ fn replconf(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `SYNC` and `PSYNC replication-id offset`
 fn sync(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let ExportState { reads_eof_mark, is_rdb_only, is_functions_only, .. } =
+    let ExportState { reads_eof_mark, is_rdb_only, is_functions_only, is_replica, .. } =
         ctx.caller.session.exporting;
-    if !is_rdb_only {
+    // `redis-cli --cluster backup` sends a bare SYNC. Whoever wants later writes says more.
+    if !is_rdb_only && (is_replica || ctx.name == "psync") {
         let session = &mut *ctx.caller.session;
-        let is_delayed = session.exporting.is_replica && session.own_thread;
+        let is_delayed = is_replica && session.own_thread;
         if is_delayed && ctx.name == "sync" && !session.toggle_pause() {
             session.running.control = Some(Control::Sleep(REFUSAL_DELAY_MS));
             return Err(Fault::Rerun(Rerun::Paused));
@@ -89,12 +90,7 @@ fn sync(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         head = format!("{head}$EOF:{tail}\r\n");
         destination = Destination::Client;
     }
-    let request = Request {
-        target: Target::ANY,
-        skips_unsupported: false,
-        is_functions_only,
-        is_keys_only: false,
-    };
+    let request = Request { is_functions_only, ..Request::SNAPSHOT };
     start_stream(ctx, request, destination, Framing::Sync { head: Some(head), tail })
 }
 

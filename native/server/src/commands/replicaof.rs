@@ -224,7 +224,8 @@ fn add_login(source: &mut Source, [user, password]: [Option<Vec<u8>>; 2]) {
 /// The record cannot be written now.
 pub(crate) fn store_login(ctx: &mut Context<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Outcome {
     let server = ctx.caller.server;
-    let value = |name| pairs.iter().find(|it| is_option(it.0, name)).map(|it| it.1.to_vec());
+    let setting = |name| ferric_config::table::parameter(name).map(|(_, setting)| setting.name);
+    let value = |name| pairs.iter().rfind(|it| setting(it.0) == Some(name)).map(|it| it.1.to_vec());
     let (user, password) = (value("masteruser"), value("masterauth"));
     if user.is_none() && password.is_none() || !server.is_read_only() {
         return Ok(());

@@ -12,7 +12,7 @@ use crate::node::catalog;
 use crate::node::file_copies::{recover, stored_catalog};
 use crate::node::opening::for_values;
 use crate::startup::disabled;
-use crate::state::acl::File;
+use crate::state::acl::{self, File};
 use crate::state::config::Config;
 use crate::state::config::bindings::{self, Binding};
 use crate::state::sidecars;
@@ -190,6 +190,10 @@ impl crate::node::server::Server {
 pub fn check_parameter(name: &str, value: &str) -> Result<(), String> {
     match bindings::of(name) {
         Some(Binding::Text(_, parse)) => parse(value.as_bytes()).map(drop),
+        None if name == "rename-command" => disabled(&[value.to_owned()]).map(drop),
+        // The caller knows the file and the line.
+        None if name == "user" => acl::verify(Path::new(""), format!("user {value}").as_bytes())
+            .map_err(|why| why.trim_start_matches(":1:").trim().to_owned()),
         _ => Ok(()),
     }
 }

@@ -12,6 +12,7 @@ use ferric_engine::{OpenError, Options};
 use crate::base::options::ServerOptions;
 use crate::commands;
 use crate::features::archive::start_archiving;
+use crate::features::export::save::check_saves;
 use crate::features::export::slots::remove_unfinished_exports;
 use crate::features::groups::alone::open_group_alone;
 use crate::features::groups::record::lead_group;
@@ -70,6 +71,7 @@ impl Server {
         server.restore_functions()?;
         recovered.finish(server.acl().file()).map_err(OpenError::Config)?;
         remove_unfinished_exports(&server);
+        check_saves(&server);
         if is_single {
             // Before the catalog goes, and before the first snapshot, so that every restore has the
             // users.

@@ -14,6 +14,7 @@ pub(crate) mod groups;
 pub(crate) mod job_status;
 pub(crate) mod migrate;
 pub mod pubsub;
+pub(crate) mod redis_files;
 pub(crate) mod refusal;
 pub(crate) mod replicaof;
 pub(crate) mod scripts;

@@ -11,6 +11,7 @@ mod machine;
 mod metrics;
 mod migration;
 mod running;
+mod saves;
 mod settings;
 mod start;
 
@@ -85,6 +86,7 @@ fn examine(mut arguments: Vec<String>, findings: &mut Vec<Finding>) -> Result<()
     findings.extend(cloud_tier::describe(&metrics));
     findings.extend(machine::examine(&read, cores, effective.max_clients as u64));
     findings.extend(settings::examine(&settings, effective, cores));
+    findings.extend(saves::examine(&settings));
     findings.extend(groups::examine(&settings, data));
     findings.extend(metrics::zone_majority(&metrics));
     findings.extend(archive::examine(&settings, running.as_ref()));

@@ -45,7 +45,10 @@ pub(super) fn examine(
 /// Tries the addresses with any free port, since a running server holds the configured ones.
 fn addresses(settings: &Settings) -> Result<(), String> {
     for (name, ports) in [
-        ("bind", &["port", "tls-port", "redis-cluster-port", "sentinel-port"][..]),
+        (
+            "bind",
+            &["port", "tls-port", "redis-cluster-port", "sentinel-port", "sentinel-data-port"][..],
+        ),
         ("health-bind", &["health-port"]),
         ("http-bind", &["http-port", "https-port"]),
     ] {

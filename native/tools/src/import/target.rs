@@ -86,11 +86,16 @@ impl Target {
     /// The server's count of evicted keys once it has run everything sent so far. `None` if it
     /// refuses INFO or the connection is lost, which [`Pipe::finish`] reports.
     fn evicted_keys(&mut self) -> Option<u64> {
+        self.info("stats")?
+            .lines()
+            .find_map(|line| line.strip_prefix("evicted_keys:")?.parse().ok())
+    }
+
+    fn info(&mut self, section: &str) -> Option<String> {
         self.barrier().ok()?;
-        let reply = self.pipes.first_mut()?.call("INFO", &["INFO", "stats"]).ok()?;
+        let reply = self.pipes.first_mut()?.call("INFO", &["INFO", section]).ok()?;
         let Value::Bulk(info) = reply else { return None };
-        let info = String::from_utf8_lossy(&info);
-        info.lines().find_map(|line| line.strip_prefix("evicted_keys:")?.parse().ok())
+        Some(String::from_utf8_lossy(&info).into_owned())
     }
 
     /// The connection for the next command. `None` if the command is not to be sent.
@@ -278,6 +283,11 @@ impl Target {
                  and import again",
                 after - before
             ));
+        }
+        for line in self.info("persistence").unwrap_or_default().lines() {
+            if let Some(("stale_rdb_file" | "stale_aof_file", warning)) = line.split_once(':') {
+                report.notes.push(warning.to_owned());
+            }
         }
         let mut result = Ok(());
         for pipe in self.pipes {

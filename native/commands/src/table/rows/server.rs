@@ -57,6 +57,7 @@ pub static COMMANDS: &[Command] = &[
         summary: "Removes garbage from the log, without waiting.",
         complexity: "O(N) with N bytes in the log",
         of_server: true,
+        long: true,
         ..ROW
     },
     Command {
@@ -67,6 +68,7 @@ pub static COMMANDS: &[Command] = &[
         summary: "Starts making everything written so far durable and quick to open, without waiting.",
         complexity: "O(N) with N keys",
         of_server: true,
+        long: true,
         ..ROW
     },
     Command {
@@ -195,6 +197,7 @@ pub static COMMANDS: &[Command] = &[
         summary: "Replies when everything written so far is durable.",
         complexity: "O(N) with N bytes that are not durable yet",
         of_server: true,
+        long: true,
         // It promises that all earlier writes are durable.
         runs: Runs::Leader,
         ..ROW

@@ -8,7 +8,7 @@ use ferric_engine::Stats;
 use ferric_runtime::time;
 
 use super::module::{MODULES, Module};
-use super::persistence::last_sync_s;
+use super::persistence::{changes_since_save, last_save_s};
 use crate::base::clock::steady_ms;
 use crate::base::platform::{Os, Platform};
 use crate::commands::discovery::roles;
@@ -205,12 +205,21 @@ fn persistence(text: &mut Text, ctx: &mut Context<'_, '_>) {
     let status = |good: bool| if good { "ok" } else { "err" };
     text.field("loading", 0);
     text.field("async_loading", 0);
-    text.field("rdb_changes_since_last_save", stats.records_since_checkpoint);
+    text.field(
+        "rdb_changes_since_last_save",
+        changes_since_save(ctx, stats.records_since_checkpoint),
+    );
     let (saves, rewrites) =
         (ctx.caller.server.node.saves.runs(), ctx.caller.server.node.rewrites.runs());
     text.field("rdb_bgsave_in_progress", u8::from(saves.is_running()));
-    text.field("rdb_last_save_time", last_sync_s(ctx));
-    text.field("rdb_last_bgsave_status", status(!failed && !saves.has_failed));
+    text.field("rdb_last_save_time", last_save_s(ctx));
+    let files = ctx.caller.server.config().redis_files();
+    let stale_rdb = files.snapshot_warning();
+    let stale_aof = files.append_only_warning();
+    text.field(
+        "rdb_last_bgsave_status",
+        status(!failed && !saves.has_failed && stale_rdb.is_none()),
+    );
     text.field("rdb_last_bgsave_time_sec", saves.last_seconds());
     text.field("rdb_current_bgsave_time_sec", saves.current_seconds());
     text.field("rdb_saves", saves.started);
@@ -220,11 +229,14 @@ fn persistence(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("aof_rewrite_scheduled", 0);
     text.field("aof_last_rewrite_time_sec", rewrites.last_seconds());
     text.field("aof_current_rewrite_time_sec", rewrites.current_seconds());
-    text.field("aof_last_bgrewrite_status", status(!rewrites.has_failed));
+    text.field("aof_last_bgrewrite_status", status(!rewrites.has_failed && stale_aof.is_none()));
     text.field("aof_rewrites", rewrites.started);
     text.field("aof_last_write_status", status(!failed && engine.paused().is_none()));
     text.field("aof_current_size", stats.disk_bytes);
     text.field("aof_buffer_length", engine.undurable());
+    for (name, warning) in [("stale_rdb_file", stale_rdb), ("stale_aof_file", stale_aof)] {
+        warning.into_iter().for_each(|warning| text.field(name, warning));
+    }
 }
 
 fn stats(text: &mut Text, ctx: &mut Context<'_, '_>) {

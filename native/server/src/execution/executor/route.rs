@@ -120,6 +120,9 @@ impl Batch<'_> {
         }
         let is_local = match entry.command.runs {
             _ if session.service.is_sentinel() || is_per_node(session, entry) => true,
+            _ if entry.is(Trait::SavesFile) => {
+                !session.forward.is_remote && self.server.config().redis_files().concern_save()
+            }
             Runs::Leader if entry.is(Trait::RunsTransaction) => {
                 let watches =
                     session.watching().is_some() || session.forward.watch != RemoteWatch::None;

@@ -53,6 +53,11 @@ impl OutputFile {
         Ok(Box::new(self.file.try_clone()?))
     }
 
+    /// The partial file, which can also be read.
+    pub(super) fn partial(&self) -> &File {
+        &self.file
+    }
+
     /// Syncs the file and renames it to its final name, replacing any existing file.
     ///
     /// # Errors

@@ -2,9 +2,14 @@
 //!
 //! Every export reads a [`ReadOnlyStore`]. A running server first hard-links its files into a
 //! temporary copy, so later writes are neither blocked nor visible. `walk` encodes the keys,
-//! `transfer` runs that on a thread, and `send` passes the bytes to a connection.
+//! `transfer` runs that on a thread, and `send` passes the bytes to a connection. `save` and
+//! `save_file` make the export that SAVE and BGSAVE write.
 
 mod file;
+pub(crate) mod save;
+mod save_file;
+#[cfg(test)]
+mod save_tests;
 pub(crate) mod send;
 pub(crate) mod slots;
 #[cfg(test)]
@@ -22,6 +27,7 @@ use walk::Source;
 
 pub use ferric_commands::families::dump::{Flavor, Target};
 pub use file::OutputFile;
+pub use save::save_if_due;
 
 /// Memory for reading, besides the index and the largest value.
 const MAX_MEMORY: u64 = 64 << 20;
@@ -41,6 +47,16 @@ pub struct Request {
     pub is_functions_only: bool,
     /// Leave out what all groups of a cluster have in common: functions and search indexes.
     pub is_keys_only: bool,
+}
+
+impl Request {
+    /// Everything, as a snapshot of Redis has it.
+    pub(crate) const SNAPSHOT: Request = Request {
+        target: Target::ANY,
+        skips_unsupported: false,
+        is_functions_only: false,
+        is_keys_only: false,
+    };
 }
 
 /// Exports a backup or a stopped store, without changing it.

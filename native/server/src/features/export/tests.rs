@@ -82,7 +82,7 @@ fn export(fixture: &Fixture, options: &str) -> (Vec<u8>, String) {
 }
 
 /// A server with the contents of a file, whose checksum must be right.
-fn load(file: &[u8]) -> Fixture {
+pub(super) fn load(file: &[u8]) -> Fixture {
     let (mut copy, mut reader) = (Fixture::asynchronous(), Reader::new(file).expect("a header"));
     while let Some(item) = reader.next_item().expect("a valid file") {
         let (name, expiry_ms, value) = match item {
@@ -225,6 +225,17 @@ fn a_replica_is_refused() {
     assert!(fixture.feed(b"").0.starts_with(refusal.as_bytes()));
     assert!(fixture.run("FERRICSTORE.EXPORT redis7 FILE /x").starts_with("-ERR FILE is only"));
     assert_eq!(fixture.run("PING"), "+PONG\r\n");
+}
+
+#[test]
+fn a_bare_sync_gets_a_snapshot_as_cluster_backup_expects() {
+    let mut fixture = Fixture::new();
+    fixture.run("SET k v");
+    let bytes = Download::start(&fixture, "SYNC\r\n").finish(&fixture);
+    let (head, file) = bytes.split_at(memchr::memchr(b'\n', &bytes).expect("a length") + 1);
+    assert_eq!(head, format!("${}\r\n", file.len()).as_bytes());
+    assert_eq!(load(file).run("GET k"), "$1\r\nv\r\n");
+    assert!(fixture.run("PSYNC ? -1").starts_with("-ERR FerricStore cannot be the master"));
 }
 
 #[test]

@@ -12,6 +12,7 @@ use ferric_engine::Engine;
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::thread;
 
+use super::save_file::SaveFile;
 use super::slots::{Slot, take_export_slot};
 use super::walk::Source;
 use super::{MAX_MEMORY, OutputFile, Request};
@@ -30,6 +31,8 @@ pub(crate) enum Destination {
     /// Streamed to the client after its length, which takes an extra pass to compute.
     ClientWithLength,
     File(PathBuf),
+    /// The file of SAVE and BGSAVE.
+    Save(SaveFile),
 }
 
 /// The inputs of the export thread.
@@ -48,6 +51,16 @@ impl Transfer {
         request: Request,
         destination: Destination,
     ) -> Result<Transfer, Error> {
+        Transfer::start_then(server, request, destination, |_| ())
+    }
+
+    /// Also calls `ended` with the outcome on the export's thread, if that could be started.
+    pub(super) fn start_then(
+        server: &Server,
+        request: Request,
+        destination: Destination,
+        ended: impl FnOnce(&Result<Summary, Error>) + Send + 'static,
+    ) -> Result<Transfer, Error> {
         let (engine, slot) = (Arc::clone(server.engine()), take_export_slot(server)?);
         let needs_barrier = !server.is_sole_leader();
         let databases = server.databases();
@@ -61,6 +74,7 @@ impl Transfer {
                 Ok(summary) => log::info!("exported {} keys", summary.keys),
                 Err(error) => log::warn!("an export has failed: {error}"),
             }
+            ended(&outcome);
             shared.push(Event::End(outcome));
         };
         let started = thread::Builder::named("ferric-export").spawn(run);
@@ -85,7 +99,7 @@ impl Write for CountingSink {
 impl Task {
     /// Runs the export. On return, the temporary copy is removed and the slot is free.
     fn run(self, shared: &Arc<Shared>) -> Result<Summary, Error> {
-        let Task { engine, needs_barrier, databases, slot, request, destination } = self;
+        let Task { engine, needs_barrier, databases, slot, request, mut destination } = self;
         if needs_barrier {
             catch_up(&engine)?;
         }
@@ -93,6 +107,9 @@ impl Task {
         let mut options = copy.options();
         options.max_memory = (engine.max_memory() / 4).clamp(MIN_MEMORY, MAX_MEMORY);
         options.cancelled = Arc::clone(&shared.cancelled);
+        if let Destination::Save(file) = &mut destination {
+            file.reserve_bytes = engine.stats().disk_reserve_bytes;
+        }
         // A cluster node may reopen its store meanwhile, and needs the old engine's memory then.
         drop(engine);
         let source = super::open(&options, databases).map_err(Error::failed)?;
@@ -112,14 +129,19 @@ fn write(
             let summary = source.write(request, file.writer().map_err(Error::failed)?)?;
             return file.commit().map(|()| summary).map_err(Error::failed);
         }
-        Destination::ClientWithLength => {
-            let length = Arc::new(AtomicU64::new(0));
-            source.write(request, Box::new(CountingSink(Arc::clone(&length))))?;
-            shared.push(Event::Length(length.load(Relaxed)));
+        Destination::Save(file) => {
+            return file.write(length_of(source, request)?, |sink| source.write(request, sink));
         }
+        Destination::ClientWithLength => shared.push(Event::Length(length_of(source, request)?)),
         Destination::Client => {}
     }
     source.write(request, Box::new(ClientSink(Arc::clone(shared))))
+}
+
+fn length_of(source: &Source, request: Request) -> Result<u64, Error> {
+    let length = Arc::new(AtomicU64::new(0));
+    source.write(request, Box::new(CountingSink(Arc::clone(&length))))?;
+    Ok(length.load(Relaxed))
 }
 
 /// Waits until this node has every write that the cluster has committed.

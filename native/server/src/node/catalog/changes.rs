@@ -122,7 +122,7 @@ pub(crate) fn set_parameters(ctx: &mut Context<'_, '_>, pairs: &[(&[u8], &[u8])]
     }
     // The catalog has no secrets, so this node keeps these for its next REPLICAOF.
     let is_login =
-        |name: &[u8]| table::parameter(name).is_some_and(|it| it.0.starts_with("master"));
+        |name: &[u8]| table::parameter(name).is_some_and(|it| it.1.name.starts_with("master"));
     let local: Vec<_> = shared.iter().copied().filter(|it| is_login(it.0)).chain(local).collect();
     if ctx.caller.session.running.answer.is_some() {
         // The leader has set the shared ones, but its catalog has only a hash of the password.

@@ -31,7 +31,7 @@ pub(crate) enum Service {
     #[default]
     Standalone,
     Cluster,
-    /// A master or replica that a Sentinel has named.
+    /// A master or replica that a Sentinel has named, or that is in a client's list of nodes.
     Monitored,
     /// A Sentinel. Its clients have no access to data or to the store's users.
     Sentinel {
@@ -81,8 +81,11 @@ pub(crate) struct Discovery {
 
 impl Discovery {
     pub(crate) fn new(options: &ServerOptions) -> Discovery {
+        let has_sentinel =
+            options.parameters.iter().any(|(it, port)| it == "sentinel-port" && !port.is_empty());
         let text = |name: &str| match options.parameters.iter().rfind(|(it, _)| it == name) {
             Some((_, value)) => value.clone(),
+            None if name == "sentinel-data-port" && !has_sentinel => String::new(),
             None => ferric_config::table::get(name).default.to_owned(),
         };
         let password = text("sentinel-password");
@@ -109,7 +112,7 @@ impl Discovery {
             port if port == self.sentinel_port => {
                 Service::Sentinel { is_logged_in: self.sentinel_password.is_none() }
             }
-            port if port == self.data_port && self.sentinel_port.is_some() => Service::Monitored,
+            port if port == self.data_port => Service::Monitored,
             Some(_) => Service::Standalone,
         }
     }

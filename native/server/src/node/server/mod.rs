@@ -31,7 +31,7 @@ use crate::state::blocked::Blocked;
 use crate::state::clients::Clients;
 use crate::state::clients::pause::Pause;
 use crate::state::config::Config;
-use crate::state::export::Slots;
+use crate::state::export::{Saving, Slots};
 use crate::state::feed::Feed;
 use crate::state::forward::mesh::Mesh;
 use crate::state::groups::Groups;
@@ -93,10 +93,11 @@ pub(crate) struct Node {
     /// The largest `used_memory` that has been seen, in bytes. It is sampled once a second.
     pub(crate) memory_peak: AtomicU64,
     pub(crate) export_slots: Slots,
+    pub(crate) saving: Saving,
     /// The runs of BGSAVE and of BGREWRITEAOF.
     pub(crate) saves: JobStatus,
     pub(crate) rewrites: JobStatus,
-    started: Instant,
+    pub(crate) started: Instant,
     started_us: u64,
     random: HashKeys,
 }
@@ -138,6 +139,7 @@ impl Node {
             run_id: random_hex(),
             memory_peak: AtomicU64::new(0),
             export_slots: Default::default(),
+            saving: Saving::default(),
             saves: JobStatus::default(),
             rewrites: JobStatus::default(),
             started: time::now(),

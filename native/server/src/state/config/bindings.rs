@@ -140,7 +140,10 @@ pub(crate) fn of(parameter: &str) -> Option<Binding> {
         "aclfile" => Shown(|c| c.acl.file().path().to_string_lossy().into_owned()),
         "appendfsync" => Shown(|c| if c.is_async() { "everysec" } else { "always" }.into()),
         "databases" => Shown(|c| c.fixed.databases.to_string()),
-        "dir" => Shown(|c| c.fixed.data_dir.clone()),
+        "dir" => Shown(|c| match c.redis_files.written().and_then(|file| file.parent()) {
+            Some(dir) => dir.display().to_string(),
+            None => c.fixed.data_dir.clone(),
+        }),
         "port" => Shown(|c| c.fixed.port.to_string()),
         "unixsocket" => Shown(|c| c.fixed.unix_socket.clone().unwrap_or_default()),
         "unixsocketgroup" => Shown(|c| c.given("unixsocketgroup", "")),

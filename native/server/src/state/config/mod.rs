@@ -30,6 +30,7 @@ use ferric_values::thresholds::Thresholds;
 use crate::base::options::ServerOptions;
 use crate::state::acl::Acl;
 use crate::state::clients::output_limits::OutputLimits;
+use crate::state::redis_files::RedisFiles;
 use bindings::{Binding, Change};
 use tunables::Tunables;
 
@@ -51,6 +52,7 @@ pub struct Config {
     percentiles: RwLock<Vec<f64>>,
     /// When Redis would write a snapshot (`save`).
     save_points: RwLock<Vec<u8>>,
+    redis_files: RedisFiles,
     source: RwLock<source::SourceSettings>,
     zone: RwLock<String>,
     preferred_zone: RwLock<String>,
@@ -59,7 +61,7 @@ pub struct Config {
     events: EventFilter,
     async_databases: DatabaseSet,
     max_tracked: AtomicUsize,
-    /// The parameters that the server was started with, and later changes to the listeners.
+    /// The parameters that the server was started with, and later changes of those without a binding.
     given: RwLock<Vec<(String, String)>>,
     fixed: ServerOptions,
     /// The values of the mutable parameters at startup.
@@ -84,6 +86,7 @@ impl Config {
             largest_reply: AtomicUsize::new(usize::MAX),
             percentiles: RwLock::default(),
             save_points: RwLock::default(),
+            redis_files: RedisFiles::new(&options.data_dir, &options.parameters)?,
             source: RwLock::default(),
             zone: RwLock::default(),
             preferred_zone: RwLock::default(),
@@ -245,6 +248,24 @@ impl Config {
         found.map_or(default, |(_, value)| value).to_owned()
     }
 
+    fn replace_given(&self, name: &str, value: Option<String>) {
+        let mut given = self.given.write();
+        given.retain(|(other, _)| other != name);
+        given.extend(value.map(|value| (name.to_owned(), value)));
+    }
+
+    /// Whether the `save` schedule asks for a snapshot, so many seconds and changes after the last.
+    pub(crate) fn is_save_due(&self, seconds: u64, changes: impl Fn() -> u64) -> bool {
+        let points = String::from_utf8_lossy(&self.save_points.read()).into_owned();
+        let numbers: Vec<u64> = points.split(' ').flat_map(str::parse).collect();
+        numbers.chunks_exact(2).any(|point| seconds >= point[0] && changes() >= point[1])
+    }
+
+    /// The files that Redis's backup jobs copy.
+    pub(crate) fn redis_files(&self) -> &RedisFiles {
+        &self.redis_files
+    }
+
     /// Whether replies do not wait for the disk.
     #[inline]
     pub fn is_async(&self) -> bool {
@@ -306,11 +327,21 @@ impl Config {
             (Access::Mutable, Some(Binding::Text(_, parse))) => parse(value),
             (Access::Listener, _) => {
                 let value = str::from_utf8(value).map_err(|_| "the value is not valid UTF-8")?;
-                let kept = (!setting.is_secret).then(|| (name.to_owned(), value.to_owned()));
+                let kept = (!setting.is_secret).then(|| value.to_owned());
+                Ok(Box::new(move |config| config.replace_given(name, kept)))
+            }
+            (Access::Ignored, _) => {
+                let shown = match setting.kind.parse_redis(value)? {
+                    Some(number) => setting.kind.format_redis(number),
+                    None if value.len() > MAX_IGNORED_BYTES => Err("the value is too long")?,
+                    None => String::from_utf8_lossy(value).into_owned(),
+                };
+                let is_new = self.value(setting) != shown.as_bytes();
                 Ok(Box::new(move |config| {
-                    let mut given = config.given.write();
-                    given.retain(|(other, _)| other != name);
-                    given.extend(kept);
+                    if is_new {
+                        log::info!("the parameter {name} has no meaning here and is ignored");
+                    }
+                    config.replace_given(name, Some(shown));
                 }))
             }
             (Access::Fixed, _) if self.value(setting).eq_ignore_ascii_case(value) => {
@@ -327,7 +358,9 @@ impl Config {
             Some(Binding::Text(get, _)) => get(self),
             Some(Binding::Shown(get)) => get(self).into(),
             None if setting.is_secret => Vec::new(),
-            None if setting.variable().is_some() => self.given(name, setting.default).into(),
+            None if setting.variable().is_some() || setting.access == Access::Ignored => {
+                self.given(name, setting.default).into()
+            }
             None => setting.default.into(),
         }
     }
@@ -339,6 +372,8 @@ impl Config {
     }
 }
 
+/// Bounds the text that is kept for an ignored parameter.
+const MAX_IGNORED_BYTES: usize = 4096;
 const IMMUTABLE: &str = "can't set immutable config";
 
 fn unknown(name: &[u8]) -> Vec<u8> {
@@ -411,6 +446,21 @@ mod tests {
             b"(possibly related to argument 'appendonly') - can't set immutable config"
         ));
         assert!(config.set(&[(b"databases", b"16")]).is_err());
+    }
+
+    #[test]
+    fn harmless_parameters_are_validated_and_shown() {
+        let config = config();
+        config.set(&[(b"slave-lazy-flush", b"NO"), (b"repl-backlog-size", b"1kb")]).expect("set");
+        assert_eq!(value(&config, "replica-lazy-flush"), "no");
+        assert_eq!(value(&config, "repl-backlog-size"), "1024");
+        for (name, wrong) in [("hz", "often"), ("replica-priority", "0"), ("repl-typo", "1")] {
+            assert!(config.set(&[(name.as_bytes(), wrong.as_bytes())]).is_err(), "{name}");
+        }
+        for setting in table::CONSTANTS.iter().filter(|it| it.access == Access::Ignored) {
+            let pair = (setting.name.as_bytes(), setting.default.as_bytes());
+            config.set(&[pair]).expect(setting.name);
+        }
     }
 
     #[test]

@@ -6,8 +6,10 @@ pub(crate) mod summary;
 use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Instant;
 
 use ferric_resp::{Encoder, Protocol};
+use ferric_runtime::sync::Mutex;
 
 use queue::{Event, Transfer};
 use summary::{Error, Summary};
@@ -18,6 +20,30 @@ pub(crate) const MAX_EXPORTS: usize = 2;
 /// Which directories are in use.
 #[derive(Default)]
 pub(crate) struct Slots(pub(crate) [Arc<AtomicBool>; MAX_EXPORTS]);
+
+/// The saves that write an RDB file.
+#[derive(Default)]
+pub(crate) struct Saving {
+    /// The latest save, which is cancelled when the server closes.
+    pub(crate) transfer: Mutex<Option<Transfer>>,
+    pub(crate) history: Arc<Mutex<SaveHistory>>,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(crate) struct SaveHistory {
+    /// When the last save ended, even if it failed.
+    pub(crate) ended: Option<Instant>,
+    pub(crate) last_good: Option<Saved>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Saved {
+    /// When the file was complete.
+    pub(crate) unix_s: u64,
+    /// The log's position and the engine's count of writes when the save began.
+    pub(crate) position: u64,
+    pub(crate) writes: u64,
+}
 
 /// The export state of a session.
 #[derive(Default)]

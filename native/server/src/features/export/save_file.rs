@@ -1,0 +1,124 @@
+//! Replaces the RDB file of SAVE and BGSAVE, without filling the disk or losing another's file.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::OutputFile;
+use crate::node::server::Server;
+use crate::state::acl;
+use crate::state::export::summary::{Error, Summary};
+
+/// In the data directory: a line with the [`fingerprint`] of each of the last two saves. Any other
+/// file is kept, also an older one of FerricStore's that someone has put there to restore it.
+const RECORD: &str = "LAST_SAVE";
+/// Bounds the kept files if another server keeps writing to the same place.
+const MAX_KEPT_FILES: u32 = 9;
+/// Space that a save leaves for the log's next segment, beyond the engine's reserve.
+const HEADROOM_BYTES: u64 = 64 << 20;
+
+pub(crate) struct SaveFile {
+    path: PathBuf,
+    data_dir: PathBuf,
+    record: acl::File,
+    /// The engine's disk reserve.
+    pub(super) reserve_bytes: u64,
+}
+
+impl SaveFile {
+    pub(super) fn new(server: &Server, path: &Path) -> SaveFile {
+        let data_dir = PathBuf::from(&server.config().options().data_dir);
+        let record = acl::File::new(Arc::clone(server.node.settings.io()), data_dir.join(RECORD));
+        SaveFile { path: path.to_owned(), data_dir, record, reserve_bytes: 0 }
+    }
+
+    /// Writes the file, for which `encode` produces `length` bytes.
+    pub(super) fn write(
+        &self,
+        length: u64,
+        encode: impl FnOnce(Box<dyn Write + Send>) -> Result<Summary, Error>,
+    ) -> Result<Summary, Error> {
+        let output = self.create().map_err(Error::failed)?;
+        self.check_space(&output, length).map_err(Error::failed)?;
+        let summary = encode(output.writer().map_err(Error::failed)?)?;
+        self.commit(output).map_err(Error::failed)?;
+        Ok(summary)
+    }
+
+    pub(super) fn create(&self) -> io::Result<OutputFile> {
+        let earlier = if_found(fs::metadata(&self.path))?;
+        if earlier.as_ref().is_some_and(|it| !it.is_file()) {
+            return Err(io::Error::other("it is not a regular file"));
+        }
+        let output = OutputFile::create(&self.path)?;
+        if let Some(earlier) = earlier {
+            output.partial().set_permissions(earlier.permissions())?;
+        }
+        Ok(output)
+    }
+
+    fn check_space(&self, output: &OutputFile, length: u64) -> io::Result<()> {
+        let path = if_found(fs::canonicalize(&self.path))?.unwrap_or_else(|| self.path.clone());
+        let free = self.record.io().free_space(path.parent().unwrap_or(&path))?;
+        let is_shared = output.partial().metadata()?.dev() == fs::metadata(&self.data_dir)?.dev();
+        let spare = if is_shared { self.reserve_bytes + HEADROOM_BYTES } else { 0 };
+        if free < length + spare {
+            return Err(io::Error::other(format!(
+                "it needs {length} bytes and the store {spare} more, but only {free} are free; \
+                 add space, or set rdb-dir to another volume"
+            )));
+        }
+        Ok(())
+    }
+
+    fn commit(&self, output: OutputFile) -> io::Result<()> {
+        output.partial().sync_all()?;
+        let mut own = fingerprint(output.partial())?;
+        if let Some(path) = if_found(fs::canonicalize(&self.path))? {
+            let record = self.record.read_if_present()?.unwrap_or_default();
+            let record = String::from_utf8_lossy(&record);
+            // A file that cannot be read is not this server's.
+            match File::open(&path).and_then(|file| fingerprint(&file)) {
+                Ok(found) if record.lines().any(|it| it == found) => own += &format!("\n{found}"),
+                _ => keep(&path)?,
+            }
+        }
+        // It names both files, because a crash may leave either.
+        self.record.write(own.as_bytes())?;
+        output.commit()
+    }
+}
+
+/// The length of an RDB file, and the checksum at its end.
+fn fingerprint(file: &File) -> io::Result<String> {
+    let length = file.metadata()?.len();
+    let mut checksum = [0; 8];
+    file.read_exact_at(&mut checksum, length.saturating_sub(8))?;
+    Ok(format!("{length} {:016x}", u64::from_le_bytes(checksum)))
+}
+
+fn keep(path: &Path) -> io::Result<()> {
+    for number in 1..=MAX_KEPT_FILES {
+        let mut kept = path.as_os_str().to_owned();
+        kept.push(format!(".kept-{number}"));
+        if if_found(fs::symlink_metadata(&kept))?.is_none() {
+            // A link leaves no moment without a file, but another user's file may not be linked.
+            fs::hard_link(path, &kept).or_else(|_| fs::rename(path, &kept))?;
+            log::warn!("{path:?} was not saved by this store, and is kept as {kept:?}");
+            return path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all());
+        }
+    }
+    Err(io::Error::other(format!(
+        "another program has written it, and {MAX_KEPT_FILES} such files are kept already; remove \
+         them, and give each server its own rdb-dir or dbfilename"
+    )))
+}
+
+fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
+}
