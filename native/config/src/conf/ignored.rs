@@ -60,8 +60,6 @@ const NAMES: &[&str] = &[
     "loadmodule",
     "loadmodule-ex",
     "locale-collate",
-    "log-format",
-    "log-timestamp-format",
     "mptcp",
     "really-use-vm",
     "req-res-logfile",

@@ -88,8 +88,18 @@ impl Reader {
             }
             ("enable-debug-command", "no") => self.disabled.push("debug".to_owned()),
             ("rename-command", _) => {
-                check(name, &directive.values[0]).or_else(|why| fail(&why))?;
-                self.disabled.push(directive.values[0].clone());
+                let command = &directive.values[0];
+                match check(name, command) {
+                    Ok(()) => self.disabled.push(command.clone()),
+                    // Users may be denied the commands that only Redis or Valkey has.
+                    Err(_)
+                        if !command.contains(['@', ' ', '|'])
+                            && check("user", &format!("any -{command}")).is_ok() =>
+                    {
+                        self.ignored.insert(format!("{name} {command}"));
+                    }
+                    Err(why) => return fail(&why),
+                }
             }
             ("user", _) => {
                 check(name, &value).or_else(|why| fail(&why))?;

@@ -7,7 +7,9 @@ use crate::value::Value;
 fn overrides(lines: &[&str], env: &Environment) -> Result<Overrides, String> {
     let lines: Vec<String> = lines.iter().map(|line| format!("--{line}")).collect();
     let words = lines.iter().flat_map(|line| line.split(' ')).map(|word| word.replace("\"\"", ""));
-    let check = |_: &str, value: &str| if value == "wrong" { Err("no".into()) } else { Ok(()) };
+    let check = |_: &str, value: &str| {
+        if value.ends_with("wrong") || value == "absent" { Err("no".into()) } else { Ok(()) }
+    };
     read(&words.collect::<Vec<_>>(), env, &check)
 }
 
@@ -37,6 +39,7 @@ fn directives_set_their_settings() {
         (&["databases 40"], "databases", "40"),
         (&["databases 4"], "databases", "16"),
         (&["rename-command FLUSHALL \"\""], "disabled-commands", "keys FLUSHALL"),
+        (&["rename-command absent \"\""], "disabled-commands", "keys"),
         (&["enable-debug-command no"], "disabled-commands", "keys debug"),
         (&["aclfile users.acl", "dir /none"], "acl-file", "/none/users.acl"),
     ] {

@@ -35,6 +35,7 @@ pub const CONSTANTS: &[Setting] = &[
     immutable("enable-protected-configs", "no"),
     fixed("import-mode", "no"),
     immutable("logfile", ""),
+    fixed("lua-enable-insecure-api", "no"),
     fixed("oom-score-adj", "no"),
     immutable("pidfile", ""),
     // Every record has a checksum.
@@ -76,6 +77,7 @@ pub const CONSTANTS: &[Setting] = &[
     ignored("cluster-node-timeout", LONG, "15000"),
     ignored("cluster-replica-validity-factor", INT, "10").alias("cluster-slave-validity-factor"),
     ignored("cluster-require-full-coverage", Bool, "no"),
+    ignored("cluster-slot-stats-enabled", Bool, "yes"),
     ignored("crash-log-enabled", Bool, "yes"),
     ignored("crash-memcheck-enabled", Bool, "yes"),
     ignored("debug-context", Text, ""),
@@ -98,6 +100,8 @@ pub const CONSTANTS: &[Setting] = &[
     ignored("lfu-decay-time", INT, "1"),
     ignored("lfu-log-factor", INT, "10"),
     ignored("loading-process-events-interval-bytes", SIZE, "2097152"),
+    ignored("log-format", Choice(&["legacy", "logfmt", "json"]), "legacy"),
+    ignored("log-timestamp-format", Choice(&["legacy", "iso8601", "milliseconds"]), "legacy"),
     ignored("lookahead", INT, "16"),
     ignored("max-new-connections-per-cycle", INT, "10"),
     ignored("max-new-tls-connections-per-cycle", INT, "1"),
@@ -106,6 +110,7 @@ pub const CONSTANTS: &[Setting] = &[
     ignored("min-string-size-avoid-copy-reply", INT, "16384"),
     ignored("min-string-size-avoid-copy-reply-threaded", INT, "65536"),
     ignored("no-appendfsync-on-rewrite", Bool, "no"),
+    ignored("oom-score-adj-values", Text, "0 200 800"),
     ignored("prefetch-batch-max-size", INT, "16"),
     ignored("proc-title-template", Text, ""),
     ignored(

@@ -188,6 +188,15 @@ fn dragonfly(names: &[String]) -> Option<(Choice, Option<String>)> {
     Some((Choice::Files(files), None))
 }
 
+/// A server with `save-rdb` may have replaced Redis's snapshot at or in `path` before its import.
+pub(super) fn kept_snapshot_note(path: &Path) -> Option<String> {
+    let files = std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
+    let mut files = files.chain([format!("{}.kept-1", path.display()).into()]);
+    let kept =
+        files.find(|file| file.extension().is_some_and(|it| it == "kept-1") && file.exists());
+    Some(format!("a save has moved an earlier snapshot to {:?}, which was not imported", kept?))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -73,6 +73,7 @@ pub(crate) fn run(options: &Options) -> u8 {
 fn import(options: &Options, report: &mut Report) -> Result<(), Failure> {
     let (sources, notes) = source::find(&options.file)?;
     report.notes.extend(notes);
+    report.notes.extend(folder::kept_snapshot_note(options.file.as_ref()));
     report.total = sources.iter().map(|source| source.len).sum();
     let mut target = Target::new(options)?;
     if sources[0].in_manifest {

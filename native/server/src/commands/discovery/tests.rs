@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ferric_runtime::sync::Mutex;
 
 use crate::base::options::ServerOptions;
-use crate::node::discovery::{Member, Members};
+use crate::node::discovery::{Discovery, Member, Members, Service};
 use crate::node::gate::{Gate, Replica};
 use crate::node::session::Session;
 use crate::state::clients::Peer;
@@ -364,4 +364,17 @@ fn a_sentinel_accepts_tracking_and_reports_no_key_of_the_store() {
     ]);
     Client::of(&fixture, PLAIN).run("SET secret 1");
     assert_eq!(sentinel.run("PING"), "+PONG ");
+}
+
+#[test]
+fn the_data_port_needs_no_sentinel_unless_it_is_left_to_its_default() {
+    for (name, value, expected) in [
+        ("sentinel-data-port", "6383", Service::Monitored),
+        ("sentinel-port", "26379", Service::Monitored),
+        ("port", "6383", Service::Standalone),
+    ] {
+        let parameters = vec![(name.into(), value.into())];
+        let discovery = Discovery::new(&ServerOptions { parameters, ..ServerOptions::default() });
+        assert_eq!(discovery.service_of(&peer(6383)), expected, "{name}");
+    }
 }

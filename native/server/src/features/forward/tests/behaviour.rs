@@ -66,6 +66,15 @@ fn a_protocol_error_is_answered_after_the_commands_before_it() {
 }
 
 #[test]
+fn save_stays_on_a_follower_that_has_an_rdb_file() {
+    let dir = ferric_test_support::TempDir::new();
+    std::fs::write(dir.path().join("dump.rdb"), "").expect("written");
+    let mut world = World::in_directory(Durability::Quorum, dir.path().display().to_string());
+    let reply = Client::socket(&world, 1).run(&mut world, "SAVE");
+    assert!(reply.starts_with("LOADING"), "its store is closed here: {reply}");
+}
+
+#[test]
 fn commands_about_a_node_stay_there_also_in_a_transaction() {
     let (mut world, [mut leader, mut client]) = start([0, 1]);
     client.send("MULTI; INCR a; CLIENT SETNAME me; SELECT 2; RPUSH l x; LRANGE l 0 -1; EXEC");

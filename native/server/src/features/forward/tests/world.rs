@@ -112,6 +112,7 @@ pub(super) struct World {
     pub group_disks: Vec<SimIo>,
     group_leases: Vec<Arc<AtomicUsize>>,
     durability: Durability,
+    data_dir: String,
 }
 
 impl World {
@@ -121,6 +122,10 @@ impl World {
     }
 
     pub(super) fn with(durability: Durability) -> World {
+        World::in_directory(durability, String::new())
+    }
+
+    pub(super) fn in_directory(durability: Durability, data_dir: String) -> World {
         let (pipes, servers, lease) = (Vec::new(), Vec::new(), Arc::new(NO_LEADER.into()));
         let mut world = World {
             pipes,
@@ -133,6 +138,7 @@ impl World {
             group_disks: Vec::new(),
             group_leases: Vec::new(),
             durability,
+            data_dir,
         };
         (0..NODES).for_each(|_| world.add_node(Arc::clone(&world.lease)));
         world.elect(0);
@@ -145,6 +151,7 @@ impl World {
         let node = self.servers.len();
         let options = ServerOptions {
             node: Some(node.to_string()),
+            data_dir: self.data_dir.clone(),
             parameters: vec![("redis-cluster-port".into(), CLUSTER_PORT.to_string())],
             ..ServerOptions::default()
         };
