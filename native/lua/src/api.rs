@@ -15,6 +15,8 @@ use crate::watch::Stop;
 const MAX_LOG_LINE_BYTES: usize = 16 << 10;
 /// Maximum size of a command, in bytes. Equal to the limit for clients.
 const MAX_COMMAND_BYTES: usize = 1 << 30;
+/// The release of Valkey whose scripts run here.
+const VALKEY_VERSION: &str = "9.1.0";
 
 /// Pushes the `redis` table.
 pub(crate) fn push_library(stack: Stack<'_>, version: &str) {
@@ -49,7 +51,6 @@ pub(crate) fn push_library(stack: Stack<'_>, version: &str) {
         stack.push_function(function, 0);
         stack.set_field(-2, name);
     }
-    let parts = version.split('.').map(|part| part.parse::<u32>().unwrap_or_default());
     for (name, number) in [
         ("LOG_DEBUG", 0),
         ("LOG_VERBOSE", 1),
@@ -60,13 +61,23 @@ pub(crate) fn push_library(stack: Stack<'_>, version: &str) {
         ("REPL_SLAVE", 2),
         ("REPL_REPLICA", 2),
         ("REPL_ALL", 3),
-        ("REDIS_VERSION_NUM", parts.fold(0, |number, part| number << 8 | part)),
+        ("REDIS_VERSION_NUM", version_number(version)),
+        ("VALKEY_VERSION_NUM", version_number(VALKEY_VERSION)),
     ] {
         stack.push_number(number.into());
         stack.set_field(-2, name);
     }
-    stack.push_text(version);
-    stack.set_field(-2, "REDIS_VERSION");
+    for (name, text) in
+        [("REDIS_VERSION", version), ("SERVER_NAME", "valkey"), ("VALKEY_VERSION", VALKEY_VERSION)]
+    {
+        stack.push_text(text);
+        stack.set_field(-2, name);
+    }
+}
+
+/// A version with one byte for each of its parts.
+fn version_number(version: &str) -> u32 {
+    version.split('.').fold(0, |number, part| number << 8 | part.parse::<u32>().unwrap_or_default())
 }
 
 /// # Errors

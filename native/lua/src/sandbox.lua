@@ -26,6 +26,8 @@ globals.math = protect(math)
 globals.coroutine = protect(coroutine)
 globals.os = protect({clock = clock})
 globals.redis = protect(redis)
+-- Valkey's name for it.
+globals.server = globals.redis
 for name, library in next, libraries do globals[name] = protect(library) end
 
 setmetatable(globals, {__index = missing})
@@ -132,11 +134,15 @@ local function register(...)
 end
 
 local loading_redis = {register_function = register, log = redis.log}
-for _, name in next, {'LOG_DEBUG', 'LOG_VERBOSE', 'LOG_NOTICE', 'LOG_WARNING', 'REDIS_VERSION', 'REDIS_VERSION_NUM'} do
+for _, name in next, {
+  'LOG_DEBUG', 'LOG_VERBOSE', 'LOG_NOTICE', 'LOG_WARNING', 'REDIS_VERSION', 'REDIS_VERSION_NUM',
+  'SERVER_NAME', 'VALKEY_VERSION', 'VALKEY_VERSION_NUM',
+} do
   loading_redis[name] = redis[name]
 end
 setmetatable(loading_redis, getmetatable(globals))
 local loading_globals = setmetatable({redis = protect(loading_redis)}, getmetatable(globals))
+loading_globals.server = loading_globals.redis
 
 -- Runs a library and returns what it has registered.
 local function load_library(library)

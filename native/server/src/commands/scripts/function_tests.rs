@@ -150,3 +150,14 @@ fn libraries_of_earlier_releases_load_and_can_be_changed() {
     assert_eq!(fixture.run("FUNCTION FLUSH"), "+OK\r\n");
     assert_eq!(fixture.reopened(options).run("FUNCTION LIST"), "*0\r\n");
 }
+
+#[test]
+fn libraries_may_use_the_names_of_valkey() {
+    let mut fixture = Fixture::new();
+    let code = b"#!lua name=shop\nlocal version = server.VALKEY_VERSION_NUM\n\
+        server.register_function('f', function() return server.call('INCRBY', 'k', version) end)";
+    let (reply, _) = fixture.feed(&crate::testing::encode(&[b"FUNCTION", b"LOAD", code]));
+    assert_eq!(reply, b"$4\r\nshop\r\n");
+    assert_eq!(fixture.run("FCALL f 0"), format!(":{}\r\n", 0x09_01_00));
+    assert!(fixture.run("EVAL server.call=1 0").contains("readonly table"));
+}

@@ -44,7 +44,7 @@ pub(crate) fn parse(source: &[u8]) -> Result<(Flags, usize), Vec<u8>> {
         memchr::memchr(b'\n', source).ok_or_else(|| b"ERR Invalid script shebang".to_vec())?;
     let mut words = source[..end].split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
     let engine = words.next().unwrap_or_default();
-    if engine != b"#!lua" {
+    if !engine.eq_ignore_ascii_case(b"#!lua") {
         return Err([b"ERR Unexpected engine in script shebang: ", engine].concat());
     }
     let mut flags = Flags::default();
