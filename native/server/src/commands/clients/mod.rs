@@ -1,6 +1,7 @@
 //! The CLIENT command.
 
 pub(crate) mod connection;
+mod filter;
 pub(crate) mod kill;
 pub(crate) mod list;
 pub(crate) mod pause;
@@ -50,14 +51,17 @@ const HELP: &[&str] = &[
     "KILL <filter> <value> [<filter> <value> ...]",
     "    Close the connections that match all filters:",
     "    * ADDR <ip:port> or <path>:0: the client's address",
-    "    * ID <number>: the connection's ID",
+    "    * ID <number> [<number> ...]: the connection's ID",
     "    * LADDR <ip:port> or <path>:0: the server's address",
     "    * SKIPME YES or NO: whether to skip this connection (default: YES)",
     "    * MAXAGE <seconds>: the minimum age of the connection",
     "    * TYPE NORMAL, MASTER, REPLICA or PUBSUB: the client's type",
     "    * USER <name>: the authenticated user",
-    "LIST [TYPE NORMAL|MASTER|REPLICA|PUBSUB] [ID <number> [<number> ...]]",
-    "    List all connections, or the selected ones.",
+    "    * NAME, LIB-NAME, LIB-VER, DB, IP, FLAGS or CAPA <value>: as CLIENT LIST shows it",
+    "    * IDLE <seconds>: the minimum idle time",
+    "    NOT- before a filter other than SKIPME, MAXAGE and IDLE inverts it.",
+    "LIST [<filter> <value> ...]",
+    "    List all connections, or those that match the filters of KILL.",
     "NO-EVICT ON|OFF",
     "    Exempt this connection from eviction by maxmemory-clients.",
     "NO-TOUCH ON|OFF",
@@ -160,7 +164,10 @@ fn setinfo(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// A capability only permits a kind of reply, and servers ignore those that they do not use.
-fn capa(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn capa(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    if args[2..].iter().any(|name| is_option(name, "redirect")) {
+        ctx.caller.session.identify(|identity| identity.follows_redirects = true);
+    }
     ctx.reply.ok();
     Ok(())
 }

@@ -57,6 +57,8 @@ pub struct Identity {
     pub library: String,
     /// CLIENT SETINFO LIB-VER.
     pub library_version: String,
+    /// CLIENT CAPA REDIRECT.
+    pub follows_redirects: bool,
 }
 
 /// The part of a session that other threads may read.
@@ -325,7 +327,7 @@ impl Client {
     }
 
     /// The flags of CLIENT LIST.
-    fn flags(&self) -> String {
+    pub(crate) fn flags(&self) -> String {
         let mut flags = String::new();
         if self.monitor.load(Relaxed) {
             flags.push('O');
@@ -418,6 +420,10 @@ impl Client {
             identity.library,
             identity.library_version,
         );
+        // Some clients of Redis refuse unknown fields. Only those of Valkey declare this.
+        if identity.follows_redirects {
+            line.push_str(" capa=r");
+        }
     }
 
     /// Records that the client has sent or read something, so it is not idle.
