@@ -28,6 +28,7 @@ pub use node::buffers::charge_collected;
 pub use node::server::Server;
 pub use node::session::Session;
 pub use node::{catalog, context, discovery, gate, metrics, opening, server, session};
+pub use startup::dry_run::DryRun;
 pub use state::groups::violations::ViolationReport;
 pub use state::pubsub::{MailCallback, MailEvent};
 pub use state::{acl, audit, clients, pubsub, sidecars, statistics, tracking};

@@ -3,7 +3,7 @@
 
 mod async_databases;
 pub(crate) mod cold;
-mod executor;
+pub(crate) mod executor;
 pub(crate) mod memory;
 pub(crate) mod nested;
 pub(crate) mod once;

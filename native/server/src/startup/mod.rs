@@ -1,6 +1,7 @@
 //! Layer 7: assembles a server from its options and the other layers.
 
 pub mod check;
+pub(crate) mod dry_run;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

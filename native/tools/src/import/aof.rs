@@ -159,6 +159,7 @@ impl Log<'_> {
             _ => self.route(&words),
         };
         let key = words.get(1).map_or(&b""[..], Vec::as_slice);
+        self.target.predict(entry.command.name, key, &words, self.report);
         match self.target.pipe(route)? {
             Some(pipe) => pipe.send(entry.command.name, key, &[&encode(&words)]),
             None => Ok(()),

@@ -46,6 +46,7 @@ impl Definitions {
             let name = &definition.name;
             definition.lost.iter().for_each(|what| report.leave_out(what, name));
             indexes.extend(definition.is_index().then_some(definition));
+            target.predict("FT.CREATE", name, &definition.create_command(), report);
             let replaces = target.replace;
             let Some(pipe) = target.pipe(Route::Alone)? else { continue };
             if replaces {

@@ -95,6 +95,7 @@ impl<R: BufRead> Snapshot<'_, R> {
     }
 
     fn send(&mut self, name: &'static str, key: &[u8], args: &[&[u8]]) -> Result<(), Failure> {
+        self.target.predict(name, key, args, self.report);
         match self.target.pipe(Route::Key(key))? {
             Some(pipe) => pipe.send(name, key, &[&encode(args)]),
             None => Ok(()),
@@ -225,6 +226,7 @@ impl<R: BufRead> Snapshot<'_, R> {
         if self.target.replace {
             args.push(b"REPLACE");
         }
+        self.target.predict("RESTORE", name, &args, self.report);
         send_around(self.target, "RESTORE", &args, 3)
     }
 

@@ -8,6 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use ferric_commands::slot::shard_of;
 use ferric_resp::Value;
+use ferric_server::{DryRun, ServerOptions};
 
 use super::pipe::Pipe;
 use super::report::Report;
@@ -47,6 +48,7 @@ enum Replay {
 /// The server, or nothing when a file is only checked.
 pub(super) struct Target {
     pipes: Vec<Pipe>,
+    dry_run: Option<DryRun>,
     databases: BTreeMap<u64, u64>,
     pub replace: bool,
     /// The maximum size in bytes of a value that is sent in one command.
@@ -56,6 +58,8 @@ pub(super) struct Target {
     number: u64,
     /// Which databases the server has.
     known: BTreeMap<u64, bool>,
+    /// Set by a check of a file that has more databases than a server has by default.
+    databases_needed: Option<u64>,
     /// Commands that still have to go over the first connection.
     alone: u32,
     replay: Replay,
@@ -69,12 +73,14 @@ impl Target {
         let pipes = (0..count).map(|_| Pipe::connect(options)).collect::<Result<_, _>>()?;
         let mut target = Target {
             pipes,
+            dry_run: options.check.then(DryRun::default),
             databases: options.databases.clone(),
             replace: options.replace,
             whole: options.whole,
             wanted: options.databases.is_empty(),
             number: 0,
             known: BTreeMap::from([(0, true)]),
+            databases_needed: None,
             alone: 0,
             replay: Replay::Off,
             evicted_before: None,
@@ -153,6 +159,21 @@ impl Target {
         self.pipes.is_empty()
     }
 
+    /// If a file is only checked, reports a command that the server would refuse.
+    pub(super) fn predict(
+        &self,
+        name: &str,
+        key: &[u8],
+        args: &[impl AsRef<[u8]>],
+        report: &mut Report,
+    ) {
+        let Some(dry_run) = &self.dry_run else { return };
+        let args: Vec<&[u8]> = args.iter().map(AsRef::as_ref).collect();
+        if let Err(text) = dry_run.check(&args) {
+            report.leave_out(&format!("{name}: {}", String::from_utf8_lossy(&text)), key);
+        }
+    }
+
     /// Whether databases get other numbers, or some are left out.
     pub(super) fn is_mapped(&self) -> bool {
         !self.databases.is_empty()
@@ -168,6 +189,9 @@ impl Target {
                 return Ok(());
             }
         };
+        if self.is_dry_run() && number >= ServerOptions::default().databases.into() {
+            self.databases_needed = self.databases_needed.max(Some(number.saturating_add(1)));
+        }
         (self.wanted, self.number) = (self.has(number)?, number);
         if !self.wanted {
             let what = format!("database {number}, which the server does not have");
@@ -226,6 +250,9 @@ impl Target {
     pub(super) fn begin_replay(&mut self) -> Result<(), Failure> {
         if !matches!(self.replay, Replay::Off) {
             return Ok(());
+        }
+        if self.is_dry_run() {
+            self.replay = Replay::On;
         }
         for pipe in &mut self.pipes {
             self.replay = match pipe.call("FERRICSTORE.REPLAY", &["FERRICSTORE.REPLAY", "ON"])? {
@@ -288,6 +315,11 @@ impl Target {
             if let Some(("stale_rdb_file" | "stale_aof_file", warning)) = line.split_once(':') {
                 report.notes.push(warning.to_owned());
             }
+        }
+        if let Some(count) = self.databases_needed {
+            report
+                .notes
+                .push(format!("the server must be started with --databases {count} or more"));
         }
         let mut result = Ok(());
         for pipe in self.pipes {

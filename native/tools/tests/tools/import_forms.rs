@@ -191,3 +191,27 @@ fn one_value_does_not_end_an_import() {
     }
     assert_eq!(text(&target.redis, "GET after"), "1");
 }
+
+#[test]
+fn a_check_reports_what_the_server_would_refuse() {
+    let folder = ferric_test_support::TempDir::new();
+    let path = folder.path().join("input");
+    let library =
+        |global: &str| format!("#!lua name=l\n{global}.register_function('f', function() end)");
+    let snapshot = |code: String| {
+        [&b"REDIS0010\xf5\x40"[..], &[code.len() as u8], code.as_bytes(), b"\xff", &[0; 8]].concat()
+    };
+    for (content, status, text) in [
+        (snapshot(library("server")), 0, "1 function libraries"),
+        (snapshot(library("other")), 1, "NOT imported: FUNCTION LOAD: ERR Error registering"),
+        (b"EVAL 'return (' 0\n".to_vec(), 1, "Error compiling"),
+        (b"HSET key field\n".to_vec(), 1, "wrong number of arguments"),
+        (b"RESTORE key 0 nonsense\n".to_vec(), 1, "checksum"),
+        (b"FT.CREATE index SCHEMA field NONSENSE\n".to_vec(), 1, "NOT imported: ft.create"),
+        (b"SELECT 20\nSET key value\n".to_vec(), 0, "--databases 21"),
+    ] {
+        fs::write(&path, content).expect("written");
+        let (got, out, error) = tool(&path, "--check");
+        assert!(got == status && out.contains(text), "{text}: {got} {out} {error}");
+    }
+}

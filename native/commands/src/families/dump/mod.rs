@@ -27,6 +27,7 @@ use crate::stored::{Lookup, MAX_COPY, paged_bytes};
 use crate::table::{Command, Flag};
 
 pub use modules::{comparable, is_known as knows_module};
+pub use restore::check_payload;
 pub use target::{Flavor, Loss, Target};
 pub use write::{Encoding, write_value};
 

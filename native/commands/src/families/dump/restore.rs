@@ -64,6 +64,23 @@ impl Options {
     }
 }
 
+const WRONG_FOOTER: &str = "ERR DUMP payload version or checksum are wrong";
+const BAD_FORMAT: &str = "ERR Bad data format";
+
+/// Checks that a serialized value can be read.
+///
+/// # Errors
+/// The error of RESTORE.
+pub fn check_payload(serialized: &[u8]) -> Result<(), &'static str> {
+    let value = payload::open(serialized).ok_or(WRONG_FOOTER)?;
+    let outcome = if value.is_module_value() {
+        modules::build(value).map(drop)
+    } else {
+        value.read(&mut ferric_rdb::Discard)
+    };
+    outcome.map_err(|_| BAD_FORMAT)
+}
+
 /// `RESTORE key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]`
 pub(super) fn restore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let options = Options::parse(&args[4..])?;
@@ -81,15 +98,14 @@ pub(super) fn restore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         return Err(Fault::error("ERR Invalid TTL value, must be >= 0"));
     }
     ctx.bound(args[3].len(), MAX_BYTES)?;
-    let value = payload::open(args[3])
-        .ok_or(Fault::error("ERR DUMP payload version or checksum are wrong"))?;
+    let value = payload::open(args[3]).ok_or(Fault::error(WRONG_FOOTER))?;
     let built = if value.is_module_value() {
         modules::build(value)
     } else {
         let mut builder = Builder::new(&value, &ctx.limits.thresholds, ctx.access.format());
         value.read(&mut builder).and_then(|()| builder.finish(now))
     };
-    let value = built.map_err(|_| Fault::error("ERR Bad data format"))?;
+    let value = built.map_err(|_| Fault::error(BAD_FORMAT))?;
 
     let expiry = match ttl {
         0 => 0,

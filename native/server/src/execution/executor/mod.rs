@@ -71,7 +71,7 @@ enum Ran {
 
 /// Finds the command or subcommand that the arguments name.
 #[inline]
-fn find(args: Args<'_>) -> Result<&'static CommandEntry, Refusal> {
+pub(crate) fn find(args: Args<'_>) -> Result<&'static CommandEntry, Refusal> {
     let name = args.first().copied().unwrap_or_default();
     let Some(entry) = table::lookup(name) else { return Err(refusal::unknown(args)) };
     if entry.subcommands().is_empty() {
