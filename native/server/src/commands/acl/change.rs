@@ -30,7 +30,9 @@ fn setuser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         return Err(Fault::Rerun(Rerun::Long));
     }
     let _changing = ctx.caller.server.node.catalog.begin_local_change()?;
-    let account = ctx.caller.server.acl().change(name, rules).map_err(Fault::Bytes)?;
+    let server = ctx.caller.server;
+    let account =
+        server.acl().change(name, rules, |user| server.admit_user(user)).map_err(Fault::Bytes)?;
     catalog::warn_of_local_change(ctx.caller.server, "ACL SETUSER");
     let ids = revoked_subscribers(ctx.caller.server, &account);
     if !ids.is_empty() {
@@ -72,6 +74,10 @@ fn load(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         catalog::load_users(ctx, refusal)?;
     } else {
         let _changing = server.node.catalog.begin_local_change()?;
+        if server.is_clustered() {
+            let users = server.acl().users_in_file().map_err(refusal)?;
+            users.values().try_for_each(|user| server.admit_user(user)).map_err(Fault::error)?;
+        }
         server.acl().load(&server.config().required_password()).map_err(refusal)?;
         catalog::warn_of_local_change(server, "ACL LOAD");
         catalog::note_saved_users(server);

@@ -105,7 +105,7 @@ fn dryrun(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let name = &entry.full_name;
         return Err(format!("ERR wrong number of arguments for '{name}' command").into());
     }
-    match account.user().check(entry, argv) {
+    match account.user().check(entry, argv, ctx.caller.server.database_scope(ctx.caller.session)) {
         Ok(()) => ctx.reply.ok(),
         Err(denied) => {
             ctx.reply.bulk(&denied.explain(
@@ -148,7 +148,9 @@ fn getuser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         return Ok(());
     };
     let user = account.user();
-    ctx.reply.map(6);
+    // Clients of Redis may not expect the field `databases`.
+    let fields = 3 + usize::from(user.has_database_rules());
+    ctx.reply.map(3 + fields);
     ctx.reply.bulk_str("flags");
     ctx.reply.set(user.flags().count());
     user.flags().for_each(|flag| ctx.reply.bulk_str(flag));
@@ -156,25 +158,26 @@ fn getuser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.reply.array(user.passwords().len());
     user.passwords().iter().for_each(|password| ctx.reply.bulk_str(&password.to_string()));
     let mut selectors = user.selectors();
-    selectors.by_ref().take(1).for_each(|root| describe(ctx, root));
+    selectors.by_ref().take(1).for_each(|root| describe(ctx, root, fields));
     ctx.reply.bulk_str("selectors");
     ctx.reply.array(user.selectors().count() - 1);
     for selector in selectors {
-        ctx.reply.map(3);
-        describe(ctx, selector);
+        ctx.reply.map(fields);
+        describe(ctx, selector, fields);
     }
     Ok(())
 }
 
-/// Writes a selector's three fields.
-fn describe(ctx: &mut Context<'_, '_>, selector: &Selector) {
+/// Writes a selector's first `fields` fields.
+fn describe(ctx: &mut Context<'_, '_>, selector: &Selector, fields: usize) {
     type Part = fn(&Selector, &mut Vec<u8>);
-    let parts: [(&str, Part); 3] = [
+    let parts: [(&str, Part); 4] = [
         ("commands", Selector::describe_commands),
         ("keys", Selector::describe_keys),
         ("channels", Selector::describe_channels),
+        ("databases", Selector::describe_databases),
     ];
-    for (name, describe) in parts {
+    for (name, describe) in &parts[..fields] {
         let mut text = Vec::new();
         describe(selector, &mut text);
         ctx.reply.bulk_str(name);

@@ -301,7 +301,7 @@ fn sort_by_and_get_need_access_to_all_keys() {
         assert_eq!(fixture.run(&format!("SORT list {option} v*")), reply);
     }
     assert_eq!(fixture.run("SORT list BY nosort"), "*1\r\n$1\r\n1\r\n");
-    fixture.server.acl().change(b"bob", &[b"(+sort ~list %R~*)"]).expect("rules");
+    fixture.server.acl().change(b"bob", &[b"(+sort ~list %R~*)"], |_| Ok(())).expect("rules");
     assert_eq!(fixture.run("SORT list BY v*"), "*1\r\n$1\r\n1\r\n");
 }
 
@@ -394,7 +394,8 @@ fn users_with_slow_passwords_are_counted() {
     let fixture = Fixture::new();
     let acl = fixture.server.acl();
     let slow = format!("$argon2id$v=19$m=8,t=1,p=1$c29tZXNhbHQ${}", "A".repeat(43)).into_bytes();
-    let set = |name: &[u8], rules: &[&[u8]]| drop(acl.change(name, rules).expect("rules"));
+    let set =
+        |name: &[u8], rules: &[&[u8]]| drop(acl.change(name, rules, |_| Ok(())).expect("rules"));
     assert!(!acl.has_slow_passwords());
     set(b"ann", &[&slow, b">quick"]);
     set(b"bob", &[&slow]);
@@ -408,4 +409,56 @@ fn users_with_slow_passwords_are_counted() {
     assert!(acl.has_slow_passwords());
     set(b"bob", &[b"resetpass"]);
     assert!(!acl.has_slow_passwords());
+}
+
+#[test]
+fn database_rules_apply_in_transactions_scripts_and_once() {
+    let mut fixture = Fixture::new();
+    let denied = "No permissions to access database";
+    for (command, reply) in [
+        ("SET k zero", "+OK"),
+        ("ACL SETUSER app on nopass ~* &* +@all db=1", "+OK"),
+        ("AUTH app any", "+OK"),
+        ("GET k", denied),
+        ("WATCH k", denied),
+        ("ONCE id 10 SET k one", denied),
+        ("EVAL return(server.call('GET','k')) 0", denied),
+        ("EVAL return(server.acl_check_cmd('GET','k')) 0", "$-1"),
+        ("EVAL server.call('SELECT',1);return(server.call('SET','k','one')) 0", "+OK"),
+        ("MULTI", "+OK"),
+        ("SELECT 1", "+QUEUED"),
+        ("GET k", "+QUEUED"),
+        ("DISCARD", "+OK"),
+        ("GET k", denied),
+        ("MULTI", "+OK"),
+        ("ACL SETUSER app -select", "+QUEUED"),
+        ("SELECT 1", "+QUEUED"),
+        ("GET k", "+QUEUED"),
+        ("EXEC", "no permission to access the database"),
+        ("ACL SETUSER app +select", "+OK"),
+        ("SELECT 1", "+OK"),
+        ("GET k", "one"),
+        ("EVAL server.call('SELECT',0) 0", denied),
+        ("ACL LOG 1", "database"),
+        ("ACL GETUSER app", "databases\r\n$4\r\ndb=1"),
+    ] {
+        let got = fixture.run(command);
+        assert!(got.contains(reply), "{command}: {got}");
+    }
+}
+
+#[test]
+fn a_blocked_client_is_served_only_while_it_may_use_its_database() {
+    for (rule, reply, left) in [("db=1", "*2", ":0\r\n"), ("db=0", "-NOPERM", ":1\r\n")] {
+        let mut fixture = Fixture::new();
+        fixture.run("ACL SETUSER app on nopass ~* +@all db=1");
+        let mut worker = another(&fixture);
+        let input = b"AUTH app any\r\nSELECT 1\r\nBLPOP jobs 0\r\n";
+        fixture.server.execute(&mut worker, input, &mut Vec::new(), true);
+        fixture.run(&format!("ACL SETUSER app {rule}"));
+        fixture.run("SELECT 1");
+        fixture.run("RPUSH jobs one");
+        assert!(run(&fixture.server, &mut worker, "").starts_with(reply), "{rule}");
+        assert_eq!(fixture.run("LLEN jobs"), left);
+    }
 }

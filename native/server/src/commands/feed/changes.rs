@@ -146,9 +146,17 @@ fn read(
     archived: Option<&Archived>,
 ) -> Result<(Page, Option<FeedError>), Fault> {
     let (server, user) = (ctx.caller.server, ctx.caller.session.account().user());
-    let may_read = user.key_filter(ctx.caller.entry, args);
+    let may_read =
+        user.key_filter(ctx.caller.entry, args, server.database_scope(ctx.caller.session));
     let matches = |key: &[u8]| options.pattern.is_none_or(|it| pattern::matches(it, key));
-    let is_wanted = |key: &[u8]| matches(key) && may_read(key);
+    let is_wanted = |event: &Event<'_>| match *event {
+        Event::Put { space, key, .. }
+        | Event::Changed { space, key, .. }
+        | Event::Delete { space, key } => matches(key) && may_read(space, Some(key)),
+        Event::Flush { space } => may_read(space, None),
+        Event::Swap { spaces: (first, second) } => may_read(first, None) || may_read(second, None),
+        Event::Nothing => false,
+    };
     let reader = server.engine().read_changes(cursor.position.clone(), archived, ctx.long);
     let encoded = Encoder::with_buffer(Vec::new(), ctx.reply.protocol());
     let mut page = Page { encoded, len: 0, cursor, end: None, stopped_at: None };
@@ -175,7 +183,7 @@ impl Page {
         signer: &Signer,
         (mut count, may_take_long): (u64, bool),
         coverage: Option<&Coverage>,
-        is_wanted: &dyn Fn(&[u8]) -> bool,
+        is_wanted: &dyn Fn(&Event<'_>) -> bool,
     ) -> Result<(), FeedError> {
         while count > 0 && self.encoded.len() < MAX_REPLY_BYTES && reader.work() < MAX_WORK {
             if reader.work() > MAX_QUICK_WORK && !may_take_long {
@@ -202,8 +210,9 @@ impl Page {
                 self.end = Some(reader.end());
                 break;
             };
-            let is_shown = |key| is_wanted(key) && coverage.is_none_or(|it| it.has(key, frame));
+            let is_shown = |key| coverage.is_none_or(|it| it.has(key, frame));
             let is_written = match (event, coverage) {
+                _ if !is_wanted(&event) => false,
                 (Event::Flush { space }, Some(coverage)) => {
                     events::write_flush(&mut self.encoded, space, coverage.slots_at(frame));
                     true

@@ -64,8 +64,9 @@ fn permit_keys(
 ) -> Outcome {
     let session = &*ctx.caller.session;
     let account = session.account();
+    let scope = ctx.caller.server.database_scope(session);
     if account.is_unrestricted()
-        || account.user().allows_prefixes((ctx.caller.entry, args), prefixes, writes)
+        || account.user().allows_prefixes((ctx.caller.entry, args), scope, prefixes, writes)
     {
         return Ok(());
     }

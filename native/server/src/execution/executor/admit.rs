@@ -153,7 +153,11 @@ impl Batch<'_> {
     /// Queues a command for EXEC.
     pub(super) fn queue(&mut self, entry: &'static CommandEntry, args: Args<'_>) {
         let limit = self.server.config().max_query();
+        let scope = entry.is(Trait::Selects).then(|| self.server.database_scope(self.session));
         let Some(multi) = self.session.multi_mut() else { return };
+        if let Some(db) = scope.and_then(|scope| scope.named(args[1])) {
+            multi.selected = Some(db);
+        }
         // As in Redis, a transaction that cannot run any more keeps no further commands.
         let mut added = if multi.refused { Ok(()) } else { multi.add(entry, args, limit) };
         if multi.bytes() > CHARGE_STEP_BYTES && added.is_ok() {

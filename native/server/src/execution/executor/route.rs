@@ -74,7 +74,8 @@ impl Batch<'_> {
                 && entry.accepts(args.len())
                 && (session.service != Service::Cluster
                     || check_slots(server, session, entry, args).is_ok())
-                && (account.is_unrestricted() || account.user().check(entry, args).is_ok())
+                && (account.is_unrestricted()
+                    || account.user().check(entry, args, server.database_scope(session)).is_ok())
         })
     }
 

@@ -153,13 +153,13 @@ fn ids_belong_to_users_who_need_the_rights_for_the_command() {
     let mut fixture = Fixture::new();
     fixture.run("ONCE a 60 INCR n");
     let rules: &[&[u8]] = &[b"on", b"nopass", b"+once", b"+multi", b"+exec", b"(+incr ~n)"];
-    fixture.server.acl().change(b"bob", rules).expect("rules");
+    fixture.server.acl().change(b"bob", rules, |_| Ok(())).expect("rules");
     fixture.run("AUTH bob x");
     assert_eq!(fixture.run("ONCE a 60 INCR n"), ":2\r\n");
     expect_error(&mut fixture, "ONCE b 60 DECR n", "NOPERM");
     expect_error(&mut fixture, "ONCE b 60 INCR m", "NOPERM");
     assert!(transaction(&mut fixture, &["ONCE b 60 INCR m"]).starts_with("-EXECABORT"));
-    fixture.server.acl().change(b"bob", &[b"clearselectors"]).expect("rules");
+    fixture.server.acl().change(b"bob", &[b"clearselectors"], |_| Ok(())).expect("rules");
     expect_error(&mut fixture, "ONCE a 60 INCR n", "NOPERM");
 }
 

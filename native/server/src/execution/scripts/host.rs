@@ -190,8 +190,9 @@ impl Host for Commands<'_, '_, '_> {
     }
 
     fn may_run(&mut self, args: &[&[u8]]) -> Option<bool> {
-        let entry = named_by(args)?;
-        Some(self.ctx.caller.session.account().user().check(entry, args).is_ok())
+        let entry = named_by(args).filter(|entry| entry.accepts(args.len()))?;
+        let Invocation { server, session, .. } = &*self.ctx.caller;
+        Some(session.account().user().check(entry, args, server.database_scope(session)).is_ok())
     }
 
     fn log(&mut self, level: u8, text: &[u8]) {

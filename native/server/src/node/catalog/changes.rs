@@ -37,9 +37,10 @@ pub(crate) fn warn_of_local_change(server: &Server, command: &str) {
 
 /// `ACL SETUSER`
 pub(crate) fn set_user(ctx: &mut Context<'_, '_>, name: &[u8], rules: &[&[u8]]) -> Outcome {
-    let acl = ctx.caller.server.acl();
+    let server = ctx.caller.server;
     change(ctx, |catalog| {
-        let user = acl.apply_rules(items::user(catalog.items(), name), rules)?;
+        let user = server.acl().apply_rules(items::user(catalog.items(), name), rules)?;
+        server.admit_user(&user).map_err(Fault::error)?;
         for (name, value) in items::of_user(name, &user) {
             catalog.set(&name, Some(value));
         }
@@ -58,6 +59,7 @@ pub(crate) fn delete_users(ctx: &mut Context<'_, '_>, names: &[&[u8]]) -> Result
 pub(crate) fn load_users(ctx: &mut Context<'_, '_>, refusal: fn(String) -> String) -> Outcome {
     let server = ctx.caller.server;
     let users = server.acl().users_in_file().map_err(refusal)?;
+    users.values().try_for_each(|user| server.admit_user(user)).map_err(Fault::error)?;
     let mut loaded: Items = users.iter().flat_map(|(name, it)| items::of_user(name, it)).collect();
     let configured = read_configuration(server).map_err(|why| refusal(why + " "))?;
     let recorded: Vec<_> = server.node.catalog.startup.lock().record.names().cloned().collect();

@@ -40,6 +40,10 @@ impl Gate for Version {
     fn is_finalized(&self) -> bool {
         self.0.load(Relaxed)
     }
+
+    fn has_version(&self, version: u32) -> bool {
+        version <= 4
+    }
 }
 
 struct Node {
@@ -516,4 +520,17 @@ fn a_restart_opens_a_cluster_only_on_purpose() {
     let node = Node::leader(of_node(ServerOptions::default()), "user default off\n");
     node.write_users("user default on nopass ~* &* +@all\n");
     assert!(is_opened(node));
+}
+
+#[test]
+fn database_rules_are_refused_while_a_node_could_not_read_them() {
+    for is_finalized in [false, true] {
+        let mut node = Node::with_version(ServerOptions::default(), "", is_finalized).lead();
+        node.ok(&["ACL SETUSER app alldbs"]);
+        node.write_users("user app db=1");
+        for command in ["ACL SETUSER app db=1", "ACL SETUSER app (resetdbs)", "ACL LOAD"] {
+            assert!(node.fixture.run(command).contains("cluster finalize"), "{command}");
+        }
+        assert!(!node.fixture.run("ACL LIST").contains("db"));
+    }
 }

@@ -5,7 +5,7 @@ use ferric_commands::table::{CommandEntry, Flag, Trait, lookup, named_by};
 
 use super::Server;
 use crate::node::session::Session;
-use crate::state::acl::CallOrigin;
+use crate::state::acl::{CallOrigin, DatabaseScope, User};
 use crate::state::refusal;
 
 /// The reply to a client's write during a live migration.
@@ -49,7 +49,15 @@ impl Server {
         let account = session.account();
         if !account.is_unrestricted() {
             let version = self.config().redis_version();
-            self.node.acl.check(account, session.client(), (entry, args), origin, version)?;
+            let scope = self.database_scope(session);
+            self.node.acl.check(
+                account,
+                session.client(),
+                (entry, args),
+                scope,
+                origin,
+                version,
+            )?;
         }
         if entry.has(Flag::Write) && self.is_read_only() && refuses(session, entry) {
             return Err(READ_ONLY.into());
@@ -57,11 +65,25 @@ impl Server {
         Ok(())
     }
 
+    /// The databases of the session's next command. One that is queued follows the queued SELECTs;
+    /// EXEC checks it again in the database in which it really runs.
+    pub(crate) fn database_scope(&self, session: &Session) -> DatabaseScope {
+        let queued = session.multi().and_then(|multi| multi.selected);
+        DatabaseScope { selected: queued.unwrap_or(session.db()), count: self.databases() }
+    }
+
+    /// Refuses a user whose rules a node of the cluster cannot read.
+    pub(crate) fn admit_user(&self, user: &User) -> Result<(), &'static str> {
+        if user.has_database_rules() { self.check_database_rules() } else { Ok(()) }
+    }
+
     /// Whether the session's user may run this command and read any key besides.
     pub(crate) fn reads_all_keys(&self, session: &Session, args: Args<'_>) -> bool {
         let account = session.account();
         account.is_unrestricted()
-            || named_by(args).is_some_and(|entry| account.user().reads_all_keys(entry, args))
+            || named_by(args).is_some_and(|entry| {
+                account.user().reads_all_keys(entry, args, self.database_scope(session))
+            })
     }
 
     /// Whether clients' writes are refused. A cluster's follower leaves that to its leader, which

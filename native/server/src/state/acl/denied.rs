@@ -7,6 +7,8 @@ use ferric_commands::{Args, RedisVersion};
 /// reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Denied {
+    /// The database at this argument position, or with 0 one that the command does not name.
+    Database(usize),
     /// The command.
     Command,
     /// The key at this argument position.
@@ -43,6 +45,7 @@ impl Denied {
     /// The `reason` field of ACL LOG.
     pub(super) fn reason(self) -> &'static str {
         match self {
+            Denied::Database(_) => "database",
             Denied::Command => "command",
             Denied::Key(_) => "key",
             Denied::Channel(_) => "channel",
@@ -52,8 +55,8 @@ impl Denied {
     /// The command's name, the key or the channel.
     pub(super) fn object<'a>(self, entry: &'a CommandEntry, args: Args<'a>) -> &'a [u8] {
         match self {
-            Denied::Command => entry.full_name.as_bytes(),
-            Denied::Key(at) | Denied::Channel(at) => args[at],
+            Denied::Command | Denied::Database(0) => entry.full_name.as_bytes(),
+            Denied::Database(at) | Denied::Key(at) | Denied::Channel(at) => args[at],
         }
     }
 
@@ -66,6 +69,7 @@ impl Denied {
         version: RedisVersion,
     ) -> Vec<u8> {
         let (before, after): (&[u8], &[u8]) = match self {
+            Denied::Database(_) => (b"access database ", b""),
             Denied::Command => (b"run the '", b"' command"),
             Denied::Key(_) => (b"access the '", b"' key"),
             Denied::Channel(_) => (b"access the '", b"' channel"),
@@ -91,6 +95,7 @@ impl Denied {
         }
         let reason = match self {
             Denied::Command => self.explain(entry, args, user, version),
+            Denied::Database(_) => b"No permissions to access database".to_vec(),
             Denied::Key(_) => b"No permissions to access a key".to_vec(),
             Denied::Channel(_) => b"No permissions to access a channel".to_vec(),
         };
@@ -107,6 +112,7 @@ impl Denied {
                  the EXEC call. This command is no longer allowed for the following reason: {}",
                 match self {
                     Denied::Command => "no permission to execute the command or subcommand",
+                    Denied::Database(_) => "no permission to access the database",
                     Denied::Key(_) => "no permission to touch the specified keys",
                     Denied::Channel(_) => {
                         "no permission to access one of the channels used as arguments"
@@ -120,6 +126,7 @@ impl Denied {
                     Denied::Key(_) => {
                         "can't access at least one of the keys mentioned in the command arguments"
                     }
+                    Denied::Database(_) => "can't access the database",
                     Denied::Channel(_) => "can't publish to the channel mentioned in the command",
                 }
             ),
@@ -130,6 +137,7 @@ impl Denied {
     fn refusal(self, entry: &CommandEntry) -> String {
         let what = match self {
             Denied::Command => format!("run the '{}' command", entry.full_name),
+            Denied::Database(_) => "access the database".to_owned(),
             Denied::Key(_) => "access one of the keys used as arguments".to_owned(),
             Denied::Channel(_) => "access one of the channels used as arguments".to_owned(),
         };

@@ -100,18 +100,15 @@ pub(super) fn parse(
         if text::is_blank_or_comment(line) {
             continue;
         }
-        let words: Vec<&[u8]> = line
-            .split(|byte| matches!(byte, b' ' | b'\t'))
-            .filter(|word| !word.is_empty())
-            .collect();
         let location = format!("{}:{}", path.display(), index + 1);
-        match parse_user(&words, open) {
+        match parse_user(&words_of(line), open) {
             Err(what) => errors.push_str(&format!("{location}: {what}. ")),
             Ok((name, _)) if users.contains_key(name) => {
                 let name = String::from_utf8_lossy(name);
                 errors.push_str(&format!(
-                    "WARNING: Duplicate user '{name}' found on line {}. ",
-                    index + 1
+                    "WARNING: Duplicate user '{name}' found on line {} of {}. ",
+                    index + 1,
+                    path.display()
                 ));
             }
             Ok((name, user)) => {
@@ -120,6 +117,10 @@ pub(super) fn parse(
         }
     }
     if errors.is_empty() { Ok(users) } else { Err(errors) }
+}
+
+fn words_of(line: &[u8]) -> Vec<&[u8]> {
+    line.split(|byte| matches!(byte, b' ' | b'\t')).filter(|word| !word.is_empty()).collect()
 }
 
 /// `user <name> <rule> …`
@@ -141,19 +142,33 @@ fn parse_user<'a>(words: &[&'a [u8]], open: bool) -> std::result::Result<(&'a [u
     let rules = join_selectors(rules)
         .map_err(|_| "Unmatched parenthesis in selector definition".to_owned())?;
     let mut user = User::new(open);
-    for rule in rules {
+    for (at, rule) in rules.iter().enumerate() {
         // A client would send the password in UTF-8.
-        if rule.starts_with(b">") && str::from_utf8(&rule).is_err() {
+        if rule.starts_with(b">") && str::from_utf8(rule).is_err() {
             return Err("a password is not in UTF-8: save the file in that encoding".to_owned());
         }
-        user.apply(&rule, open).map_err(|error| match error {
-            // Only this error quotes the rule: other rules may contain passwords.
-            RuleError::UnknownCommand => {
-                let rule = String::from_utf8_lossy(&rule);
-                format!("Error in applying operation '{rule}': {error}")
+        user.apply(rule, open).map_err(|error| {
+            if error != RuleError::UnknownCommand && may_be_secret(&rules, at) {
+                return format!("Error in rule {}, which may be a password: {error}", at + 1);
             }
-            _ => error.to_string(),
+            format!("Error in applying operation '{}': {error}", String::from_utf8_lossy(rule))
         })?;
     }
     Ok((name, user))
+}
+
+/// Whether an invalid rule must stay out of the log: it has a password, or may be one that lacks its
+/// `>`, or the rest of one that has a space.
+fn may_be_secret(rules: &[Vec<u8>], at: usize) -> bool {
+    let is_password = |word: &[u8]| matches!(word, [b'>' | b'<' | b'#' | b'!' | b'$', ..]);
+    match &rules[at][..] {
+        [b'(', selector @ ..] => words_of(selector).into_iter().any(is_password),
+        [b'+' | b'-' | b'~' | b'%' | b'&', ..] | [b'd', b'b', b'=', ..] => false,
+        rule => {
+            is_password(rule)
+                || rule.contains(&b'>')
+                || rules[..at].last().is_some_and(|before| before.starts_with(b">"))
+                || !rules.iter().any(|other| is_password(other) || other == b"nopass")
+        }
+    }
 }

@@ -18,7 +18,7 @@ const MAX_NAME_BYTES: usize = 1024;
 /// A denied command or login.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Denial {
-    /// `command`, `key`, `channel` or `auth`.
+    /// `command`, `database`, `key`, `channel` or `auth`.
     pub(crate) reason: &'static str,
     /// `toplevel`, `multi` or `lua`.
     pub(crate) context: &'static str,

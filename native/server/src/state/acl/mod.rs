@@ -4,9 +4,11 @@
 //! `Server::permit` is the only place where a command is allowed or denied: for the executor, EXEC,
 //! scripts and unblocked clients. For an unrestricted user it only reads a flag.
 
+mod absent;
 pub(crate) mod account;
 mod attempts;
 mod command_set;
+mod databases;
 mod denied;
 mod file;
 mod log;
@@ -42,6 +44,7 @@ use rules::join_selectors;
 
 pub use account::Account;
 pub(crate) use command_set::{CATEGORIES, CommandSet};
+pub(crate) use databases::DatabaseScope;
 pub(crate) use denied::CallOrigin;
 pub(crate) use file::File;
 pub(crate) use log::{Denial, Log};
@@ -220,15 +223,22 @@ impl Acl {
         self.slow_passwords.store(slow, Relaxed);
     }
 
-    /// Applies rules to a user atomically, creating it if necessary. Slow if the rules contain
-    /// passwords and Argon2id is in use.
+    /// Applies rules to a user atomically, creating it if necessary, unless `admit` refuses the
+    /// result. Slow if the rules contain passwords and Argon2id is in use.
     ///
     /// # Errors
     /// The error line, without its `-`.
-    pub(crate) fn change(&self, name: &[u8], rules: &[&[u8]]) -> Result<Arc<Account>, Vec<u8>> {
+    pub(crate) fn change(
+        &self,
+        name: &[u8],
+        rules: &[&[u8]],
+        admit: impl FnOnce(&User) -> Result<(), &'static str>,
+    ) -> Result<Arc<Account>, Vec<u8>> {
         let _changing = self.changing.lock();
         let user = self.find(name).map(|account| (*account.user()).clone());
-        Ok(self.store(name, self.apply_rules(user, rules)?))
+        let user = self.apply_rules(user, rules)?;
+        admit(&user)?;
+        Ok(self.store(name, user))
     }
 
     /// Returns the result of applying rules to `user`, or to a new user. Stores nothing, and may be
@@ -404,11 +414,12 @@ impl Acl {
         account: &Account,
         client: &Client,
         command: (&CommandEntry, Args<'_>),
+        scope: DatabaseScope,
         origin: CallOrigin,
         version: RedisVersion,
     ) -> Result<(), Vec<u8>> {
         let (entry, args) = command;
-        account.user().check(entry, args).map_err(|denied| {
+        account.user().check(entry, args, scope).map_err(|denied| {
             let object = denied.object(entry, args);
             self.note(denied.reason(), origin, object, account.name(), client);
             denied.text(command, origin, account.name(), version)

@@ -5,7 +5,9 @@ use std::fmt;
 use ferric_commands::table::{lookup, lookup_full};
 use ferric_values::pattern::is_option;
 
+use super::absent::is_absent;
 use super::command_set::{CATEGORIES, Commands, Subject};
+use super::databases::Databases;
 use super::password::{Candidate, Password};
 use super::selector::{Access, KeyPattern, Selector};
 use super::user::User;
@@ -21,6 +23,7 @@ pub(crate) enum RuleError {
     NoSuchPassword,
     NotADigest,
     NotHashed,
+    DatabaseOutOfRange,
 }
 
 impl fmt::Display for RuleError {
@@ -47,7 +50,8 @@ impl fmt::Display for RuleError {
                 "The password hash must be exactly 64 characters and contain only lowercase \
                  hexadecimal characters"
             }
-            RuleError::NotHashed => "Cannot generate random bytes to hash the password",
+RuleError::DatabaseOutOfRange => "The provided database ID is out of range",
+RuleError::NotHashed => "Cannot generate random bytes to hash the password",
         })
     }
 }
@@ -109,6 +113,10 @@ impl Selector {
             _ if is("resetchannels") => self.set_all_channels(false),
             _ if is("allcommands") || is("+@all") => self.commands = Commands::new(true),
             _ if is("nocommands") || is("-@all") => self.commands = Commands::new(false),
+            _ if is("alldbs") => self.databases = Databases::All,
+            _ if is("resetdbs") => self.databases = Databases::NONE,
+            [b'd' | b'D', b'b' | b'B', b'=', list @ ..] => self.databases = Databases::parse(list)?,
+            [b'-', name @ ..] if is_absent(name) => {}
             [b'~', glob @ ..] => self.add_keys(Access { read: true, write: true }, glob)?,
             [b'%', rest @ ..] => {
                 let (access, glob) = access(rest).ok_or(RuleError::Syntax)?;

@@ -1,11 +1,12 @@
-//! A selector: commands, and the keys and channels that they may access. A single selector must
-//! allow the whole call.
+//! A selector: commands, and the databases, keys and channels that they may access. A single
+//! selector must allow the whole call.
 
 use ferric_commands::Args;
 use ferric_commands::table::{self, Begin, CommandEntry, Find, Flag, KeyAt, Keys};
 use ferric_values::pattern::{self, is_option};
 
 use super::command_set::Commands;
+use super::databases::{DatabaseScope, Databases};
 use super::denied::Denied;
 
 /// The kinds of access to a key.
@@ -40,6 +41,7 @@ pub(super) struct KeyPattern {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Selector {
     pub(super) commands: Commands,
+    pub(super) databases: Databases,
     pub(super) all_keys: bool,
     pub(super) keys: Vec<KeyPattern>,
     pub(super) all_channels: bool,
@@ -47,10 +49,11 @@ pub(crate) struct Selector {
 }
 
 impl Selector {
-    /// Allows everything, or nothing.
+    /// Allows everything, or nothing. All databases are allowed until a rule names some.
     pub(super) fn new(all: bool) -> Selector {
         Selector {
             commands: Commands::new(all),
+            databases: Databases::All,
             all_keys: all,
             keys: Vec::new(),
             all_channels: all,
@@ -60,7 +63,10 @@ impl Selector {
 
     /// Whether the selector allows everything.
     pub(super) fn is_unrestricted(&self) -> bool {
-        self.all_keys && self.all_channels && self.commands.are_all()
+        self.all_keys
+            && self.all_channels
+            && self.commands.are_all()
+            && self.databases == Databases::All
     }
 
     /// Checks a call. `keys` caches its keys across selectors.
@@ -68,8 +74,10 @@ impl Selector {
         &self,
         entry: &CommandEntry,
         args: Args<'_>,
+        scope: DatabaseScope,
         keys: &mut Option<Keys>,
     ) -> Result<(), Denied> {
+        self.databases.check(entry, args, scope)?;
         if !self.commands.allow(entry, args) && !entry.has(Flag::NoAuth) {
             return Err(Denied::Command);
         }
@@ -162,6 +170,13 @@ impl Selector {
         }
     }
 
+    /// Writes the databases as ACL GETUSER shows them.
+    pub(crate) fn describe_databases(&self, text: &mut Vec<u8>) {
+        if self.databases != Databases::NONE {
+            text.extend_from_slice(self.databases.rule().as_bytes());
+        }
+    }
+
     /// Writes the command rules.
     pub(crate) fn describe_commands(&self, text: &mut Vec<u8>) {
         self.commands.describe(text);
@@ -178,6 +193,11 @@ impl Selector {
         }
         self.describe_channels(text);
         if self.all_channels || !self.channels.is_empty() {
+            text.push(b' ');
+        }
+        // Redis and earlier releases cannot read `alldbs`.
+        if self.databases != Databases::All {
+            text.extend_from_slice(self.databases.rule().as_bytes());
             text.push(b' ');
         }
         self.commands.describe(text);

@@ -30,7 +30,8 @@ fn described(user: &User) -> String {
 /// Checks a command line against a user's rules.
 fn check(user: &User, command: &str) -> Result<(), Denied> {
     let words = words(command);
-    user.check(ferric_commands::table::named_by(&words).expect("a command"), &words)
+    let scope = DatabaseScope { selected: 0, count: 4 };
+    user.check(ferric_commands::table::named_by(&words).expect("a command"), &words, scope)
 }
 
 #[test]
@@ -54,6 +55,10 @@ fn superseded_command_rules_are_dropped() {
         ("+@all -@string +incr -debug +debug|digest", "+@all -@string +incr -debug +debug|digest"),
         ("+@all -get nocommands", "-@all"),
         ("allcommands", "+@all"),
+        ("+@all -@timeseries -TS.ADD -cluster|flushslot", "+@all"),
+        ("db=1 alldbs", "-@all"),
+        ("db=1 DB=3,2,3", "db=2,3 -@all"),
+        ("resetdbs", "resetdbs -@all"),
     ] {
         let user = user(rules);
         assert_eq!(described(&user), format!("off resetchannels {kept}"), "{rules}");
@@ -95,6 +100,11 @@ fn wrong_rules_are_refused() {
         (")", Syntax),
         ("%~a", Syntax),
         ("%R", Syntax),
+        ("db=", Syntax),
+        ("db=1,", Syntax),
+        ("db=-1", DatabaseOutOfRange),
+        ("-flushal", UnknownCommand),
+        ("+ts.add", UnknownCommand),
         ("%RR~a", Syntax),
         ("%X~a", Syntax),
         ("+nosuch", UnknownCommand),
@@ -203,17 +213,69 @@ fn an_acl_file_with_any_error_is_rejected() {
     for (text, error) in [
         ("users a", "u.acl:1: should start with user keyword followed by the username. "),
         ("user", "u.acl:1: should start with user keyword followed by the username. "),
-        ("user a\nuser a on", "WARNING: Duplicate user 'a' found on line 2. "),
+        ("user a\nuser a on", "WARNING: Duplicate user 'a' found on line 2 of u.acl. "),
         ("user a +x >y", {
             "u.acl:1: Error in applying operation '+x': Unknown command or category name in ACL. "
         }),
         ("user a (+get", "u.acl:1: Unmatched parenthesis in selector definition. "),
-        ("user a ?secret", "u.acl:1: Syntax error. "),
+        ("user a ?secret", "u.acl:1: Error in rule 1, which may be a password: Syntax error. "),
+        ("user a >my secret", "u.acl:1: Error in rule 2, which may be a password: Syntax error. "),
+        (
+            "user a (~a >secret)",
+            "u.acl:1: Error in rule 1, which may be a password: Syntax error. ",
+        ),
+        ("user a >x ~* alldb", "u.acl:1: Error in applying operation 'alldb': Syntax error. "),
+        ("user a >x db=one", "u.acl:1: Error in applying operation 'db=one': Syntax error. "),
         ("# x\nx\nuser a +x", {
             "u.acl:2: should start with user keyword followed by the username. u.acl:3: Error in \
              applying operation '+x': Unknown command or category name in ACL. "
         }),
     ] {
         assert_eq!(parse(text), Err(error.to_owned()), "{text}");
+    }
+}
+
+#[test]
+fn every_database_of_a_call_is_checked() {
+    let denied = |at| Err(Denied::Database(at));
+    for (rules, command, outcome) in [
+        ("db=1", "SELECT 1", Ok(())),
+        ("db=1", "SELECT 2", denied(1)),
+        ("db=1", "MOVE k 1", denied(0)),
+        ("db=0", "MOVE k 1", denied(2)),
+        ("db=1", "COPY a b DB 1", denied(0)),
+        ("db=0", "COPY db 1", Ok(())),
+        ("db=0", "COPY a b DB 0 REPLACE db 1", denied(7)),
+        ("db=1,2", "SWAPDB 1 2", Ok(())),
+        ("db=1,2", "SWAPDB 1 0", denied(2)),
+        ("db=0,1,2,3", "FLUSHALL", Ok(())),
+        ("db=0 (+@all ~* db=1)", "MOVE k 1", denied(2)),
+        ("db=1 (+get ~* db=0)", "GET k", Ok(())),
+        ("resetdbs", "SPUBLISH channel x", Ok(())),
+    ] {
+        let user = user(&format!("+@all ~* &* {rules}"));
+        assert_eq!(check(&user, command), outcome, "{rules}: {command}");
+    }
+}
+
+#[test]
+fn commands_on_the_whole_store_need_all_databases() {
+    let user = user("+@all ~* db=0,1,2");
+    let commands = "FLUSHALL,SYNC,PSYNC ? -1,MONITOR,DEBUG DIGEST,REPLICAOF NO ONE,\
+        FERRICSTORE.EXPORT redis,FERRICSTORE.BACKUP to,FERRICSTORE.HOTKEYS,FERRICSTORE.ONCE FLUSH";
+    for command in commands.split(',') {
+        assert_eq!(check(&user, command), Err(Denied::Database(0)), "{command}");
+    }
+}
+
+#[test]
+fn every_data_and_search_command_needs_the_selected_database() {
+    let user = user("+@all ~* db=1");
+    for entry in ferric_commands::table::entries().iter().filter(|it| it.is_callable()) {
+        let uses_data = entry.command.handler.is_some() || entry.command.group == "search";
+        if uses_data && !["help", "pfselftest"].contains(&entry.command.name) {
+            let command = entry.full_name.replace('|', " ");
+            assert_eq!(check(&user, &command), Err(Denied::Database(0)), "{command}");
+        }
     }
 }

@@ -3,6 +3,7 @@
 use ferric_commands::Args;
 use ferric_commands::table::CommandEntry;
 
+use super::databases::{DatabaseScope, Databases};
 use super::denied::Denied;
 use super::password::{Candidate, Password};
 use super::rules::RuleError;
@@ -52,6 +53,11 @@ impl User {
     /// Whether any client can log in as this user without a password.
     pub(crate) fn needs_no_login(&self) -> bool {
         self.enabled && self.open
+    }
+
+    /// Whether any selector is limited to some databases.
+    pub(crate) fn has_database_rules(&self) -> bool {
+        self.selectors().any(|selector| selector.databases != Databases::All)
     }
 
     /// Whether any password is accepted.
@@ -122,10 +128,15 @@ impl User {
 
     /// Checks a call against all selectors. If all deny it, returns the denial of the selector that
     /// got furthest through the keys and channels.
-    pub(crate) fn check(&self, entry: &CommandEntry, args: Args<'_>) -> Result<(), Denied> {
-        let (mut keys, mut denied) = (None, Denied::Command);
+    pub(crate) fn check(
+        &self,
+        entry: &CommandEntry,
+        args: Args<'_>,
+        scope: DatabaseScope,
+    ) -> Result<(), Denied> {
+        let (mut keys, mut denied) = (None, Denied::Database(0));
         for selector in self.selectors() {
-            match selector.check(entry, args, &mut keys) {
+            match selector.check(entry, args, scope, &mut keys) {
                 Ok(()) => return Ok(()),
                 Err(by_this) => denied = denied.max(by_this),
             }
@@ -134,10 +145,15 @@ impl User {
     }
 
     /// Whether a selector allows the command and reading every key besides.
-    pub(crate) fn reads_all_keys(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
+    pub(crate) fn reads_all_keys(
+        &self,
+        entry: &CommandEntry,
+        args: Args<'_>,
+        scope: DatabaseScope,
+    ) -> bool {
         let mut keys = None;
         self.selectors().any(|selector| {
-            selector.reads_all_keys() && selector.check(entry, args, &mut keys).is_ok()
+            selector.reads_all_keys() && selector.check(entry, args, scope, &mut keys).is_ok()
         })
     }
 
@@ -146,25 +162,31 @@ impl User {
     pub(crate) fn allows_prefixes(
         &self,
         (entry, args): (&CommandEntry, Args<'_>),
+        scope: DatabaseScope,
         prefixes: &[Vec<u8>],
         write: bool,
     ) -> bool {
         self.selectors().any(|selector| {
             prefixes.iter().all(|it| selector.allows_prefix(it, Access { read: true, write }))
-                && selector.check(entry, args, &mut None).is_ok()
+                && selector.check(entry, args, scope, &mut None).is_ok()
         })
     }
 
-    /// For a command that finds its own keys: returns a predicate for the keys that are readable
-    /// under a selector that also allows the command.
+    /// For a command that finds its own keys: returns a predicate for the databases and keys that
+    /// are readable under a selector that also allows the command.
     pub(crate) fn key_filter<'u>(
         &'u self,
         entry: &CommandEntry,
         args: Args<'_>,
-    ) -> impl Fn(&[u8]) -> bool + use<'u> {
-        let allows = |selector: &&Selector| selector.check(entry, args, &mut None).is_ok();
+        scope: DatabaseScope,
+    ) -> impl Fn(u16, Option<&[u8]>) -> bool + use<'u> {
+        let allows = |selector: &&Selector| selector.check(entry, args, scope, &mut None).is_ok();
         let selectors: Vec<_> = self.selectors().filter(allows).collect();
-        move |key| selectors.iter().any(|selector| selector.reads_key(key))
+        move |db, key| {
+            selectors
+                .iter()
+                .any(|it| it.databases.contains(db) && key.is_none_or(|key| it.reads_key(key)))
+        }
     }
 
     /// Whether the user may use a channel or subscribe to a channel pattern.

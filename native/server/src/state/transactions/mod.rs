@@ -24,6 +24,8 @@ pub(crate) struct Multi {
     pub(crate) refused: bool,
     /// An earlier run used keys that the commands do not name.
     pub(crate) wide: bool,
+    /// The database of the last valid SELECT among the commands.
+    pub(crate) selected: Option<u16>,
 }
 
 /// The arguments of a queued command.

@@ -15,7 +15,7 @@ fn run(fixture: &mut Fixture, argv: &[Vec<u8>]) -> String {
 /// A server whose only client is a user with these rules.
 fn server_for(rules: &[&[u8]]) -> Fixture {
     let mut fixture = Fixture::new();
-    fixture.server.acl().change(b"bob", rules).expect("rules");
+    fixture.server.acl().change(b"bob", rules, |_| Ok(())).expect("rules");
     assert_eq!(fixture.run("AUTH bob x"), "+OK\r\n");
     fixture
 }
@@ -108,10 +108,12 @@ fn the_default_user_is_not_checked_at_all() {
     let fixture = Fixture::new();
     assert!(fixture.session.account().is_unrestricted());
     let is_restricted = |account: std::sync::Arc<Account>| !account.is_unrestricted();
-    let account = fixture.server.acl().change(b"bob", &[b"+@all", b"~*"]).expect("rules");
+    let account =
+        fixture.server.acl().change(b"bob", &[b"+@all", b"~*"], |_| Ok(())).expect("rules");
     assert!(is_restricted(account), "channels are missing");
-    let account = fixture.server.acl().change(b"bob", &[b"&*", b"-get"]).expect("rules");
+    let account =
+        fixture.server.acl().change(b"bob", &[b"&*", b"-get"], |_| Ok(())).expect("rules");
     assert!(is_restricted(account), "a command is missing");
-    let account = fixture.server.acl().change(b"bob", &[b"+get"]).expect("rules");
+    let account = fixture.server.acl().change(b"bob", &[b"+get"], |_| Ok(())).expect("rules");
     assert!(!is_restricted(account));
 }

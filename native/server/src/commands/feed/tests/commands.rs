@@ -242,3 +242,15 @@ fn a_value_with_pages_has_one_event_for_each_change() {
     store.write("SUNIONSTORE t s");
     assert_eq!(store.events(&mut cursor, ""), "changed 0 t set nil, |");
 }
+
+#[test]
+fn a_user_sees_only_the_events_of_its_databases() {
+    let mut store = open(SimIo::new());
+    let mut cursor = store.cursor();
+    let commands = "SET k zero,FLUSHDB,SELECT 1,SET k one,SELECT 0,SWAPDB 2 3,SWAPDB 0 1,\
+        ACL SETUSER app on nopass ~* +@all db=1,AUTH app any";
+    commands.split(',').for_each(|command| _ = store.run(command));
+    let events = store.page(&mut cursor, "");
+    let events = events.iter().filter_map(|it| Some(format!("{} {}", it["event"], it.get("db")?)));
+    assert_eq!(events.collect::<Vec<_>>(), ["set 1", "swap 0"]);
+}

@@ -108,6 +108,19 @@ fn users_and_tokens_work_on_a_follower_at_once() {
 }
 
 #[test]
+fn database_rules_apply_to_forwarded_commands() {
+    let (mut world, [mut admin, mut user]) = start([0, 1]);
+    assert_eq!(admin.run(&mut world, "ACL SETUSER u on >secret +@all ~* db=1"), "OK");
+    let denied = "NOPERM No permissions to access database";
+    assert_eq!(user.run(&mut world, "AUTH u secret; GET k"), format!("OK; {denied}"));
+    let transaction = user.run(&mut world, "MULTI; SELECT 1; SET k x; EXEC");
+    assert_eq!(transaction, "OK; QUEUED; QUEUED; [OK OK]");
+    assert_eq!(user.run(&mut world, "GET k; MOVE k 0"), format!("x; {denied}"));
+    let script = user.run(&mut world, "EVAL redis.call('SELECT',0) 0");
+    assert!(script.contains("No permissions to access database"), "{script}");
+}
+
+#[test]
 fn a_login_with_outdated_users_does_not_outlast_the_partition() {
     let (mut world, [mut admin, mut early]) = start([0, 1]);
     assert_eq!(admin.run(&mut world, "ACL SETUSER u on >old +@all ~*"), "OK");
