@@ -31,6 +31,7 @@ pub use base::prefetch::{prefetch, prefetch_all};
 pub use base::tuning::Tuning;
 pub use base::zeroed::ZeroedBuffer;
 pub use engine::Engine;
+pub use engine::capacity::{Capacity, Fit};
 pub use features::backup::{Attachment, BackupDone, BackupSummary, Companion};
 pub use features::cloud::{CloudOptions, CloudTier, Lease, OWNERSHIP_FILES};
 pub use features::{feed, history, replica};
@@ -47,6 +48,7 @@ pub use keyspace::paged::{
     Conversion, Dirty, Footprint, NewPage, PageError, PageId, PageRequest, PageSource, Paged,
     WriteBack, WriteBackRequest,
 };
+pub use keyspace::tally::{Amount, Classify};
 pub use keyspace::usage::{Usage, Use};
 pub use keyspace::working_set::WorkingSet;
 pub use log::Pacer;
@@ -62,6 +64,7 @@ pub use maintenance::scrub::{Verifier, VerifyError};
 pub use open::offload::offload;
 pub use open::read_only::{ReadOnlyStore, ScanError, TemporaryCopy, Visitor};
 pub use store::access::MAX_REWRITTEN;
+pub use store::access::census::Census;
 pub use store::access::{
     Access, EarlierCommands, Entry, Hint, Keep, Key, LockUsage, Locked, Op, Order, PinnedObject,
     PinnedValue, Source, ValueInfo, Victim,

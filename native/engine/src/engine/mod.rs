@@ -1,5 +1,6 @@
 //! The interface of an open store, and its threads.
 
+pub(crate) mod capacity;
 mod expiry;
 mod frames;
 mod health;

@@ -172,6 +172,13 @@ impl Live {
         len
     }
 
+    /// The length that [`Live::remove`] would assume for an entry whose record is on disk.
+    pub(crate) fn estimate_len(&self, slot: Slot) -> u64 {
+        let account = self.accounts(slot.address(), 1).first().copied();
+        let account = account.filter(|_| region(slot.address()) <= Region::Merged);
+        account.map_or(slot.weight(), |mut account| account.take(slot.weight(), None))
+    }
+
     /// Notes that a record has been copied: the entry `old` at `from` is `new` at `to` now.
     pub(crate) fn moved(&mut self, (from, old): (u64, Slot), (to, new): (u64, Slot)) {
         let len = self.remove(from, old, None);

@@ -57,6 +57,7 @@ struct Index {
     blocks: Arc<HintBlocks>,
     /// For each record of which the stub has a copy: its offset, and that of the copy.
     kept: Vec<(u64, u64)>,
+    expansion: f64,
 }
 
 pub(crate) struct RemoteFile {
@@ -144,14 +145,28 @@ impl RemoteFile {
         }
         let hint = self.hint()?;
         let (mut kept, mut at) = (Vec::new(), HEADER_LEN + self.header.hint_len);
+        let mut stored = 0;
+        let mut compressed = 0;
         let listed = hint.each(|entry| {
+            stored += entry.header.total_len();
+            if entry.header.kind == Kind::PutCompressed {
+                compressed += entry.header.total_len();
+            }
             if is_kept(&entry.header) {
                 kept.push((entry.offset, at));
                 at += entry.header.total_len();
             }
         });
         let blocks = Arc::new(listed.ok().and_then(|()| HintBlocks::of(&hint))?);
-        Some(self.index.get_or_init(|| Index { blocks, kept }))
+        let saved = self.raw_bytes().saturating_sub(stored);
+        let expansion = 1.0 + saved as f64 / compressed.max(1) as f64;
+        Some(self.index.get_or_init(|| Index { blocks, kept, expansion }))
+    }
+
+    /// The mean ratio of original to stored length of its compressed records, once a name has been
+    /// read from it.
+    pub(crate) fn expansion(&self) -> Option<f64> {
+        self.index.get().map(|index| index.expansion)
     }
 
     pub(crate) fn hint_blocks(&self) -> Option<Arc<HintBlocks>> {

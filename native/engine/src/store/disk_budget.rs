@@ -214,6 +214,13 @@ impl Budget {
         self.spare_slack() >= self.comfortable + bytes
     }
 
+    /// The space for data that can wait, when the log has reached `position`. It ends where space
+    /// is tight enough for compaction to free what it can, and leaves the rest to other writes.
+    pub(crate) fn bulk_space(&self, position: u64) -> u64 {
+        let written = self.with_hints(position.saturating_sub(self.measured.position));
+        self.spare_slack().saturating_sub(self.comfortable / 2 + written)
+    }
+
     /// Bytes that the cloud tier should free so that space does not get tight.
     pub(crate) fn shortfall(&self) -> u64 {
         (self.comfortable / 2 * 3).saturating_sub(self.spare_slack())

@@ -17,3 +17,4 @@ pub(crate) mod residency;
 pub(crate) mod retained_segments;
 pub(crate) mod seal;
 pub(crate) mod stats;
+pub(crate) mod tally;

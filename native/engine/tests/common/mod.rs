@@ -10,6 +10,7 @@ pub mod list;
 pub mod model;
 pub mod processor;
 pub mod rng;
+pub mod tally;
 pub mod watch;
 
 use std::sync::Arc;

@@ -607,3 +607,21 @@ fn a_corrupt_stub_is_rebuilt_from_its_object() {
     verify(&engine, &model);
     eventually("it is rebuilt", || crate::common::disk::bytes(&node.io, &stub) == intact);
 }
+
+#[test]
+fn remote_keys_are_tallied_without_their_values_and_need_little_disk() {
+    use crate::common::tally::{assert_near, counted, read};
+    let _simulation = simulated();
+    let node = Node::new(1);
+    let engine = node.open(TINY);
+    for number in 0..200 {
+        let value = if number % 2 == 0 { value(number, 0) } else { vec![0; 20_000] };
+        change(&engine, &name(number), Some(&value)).expect("written");
+    }
+    offload_all(&engine);
+    let found = counted(&engine);
+    assert_eq!(engine.stats().fetched, 0);
+    assert_near(&found, &read(&engine));
+    let more = ferric_engine::Amount::of_bytes(1 << 40, false);
+    assert!(engine.capacity_for(more).disk.needed < 1 << 20);
+}

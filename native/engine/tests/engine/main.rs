@@ -38,6 +38,7 @@ mod seccomp;
 mod share;
 mod small_stores;
 mod store;
+mod tally;
 mod tiers;
 mod timeouts;
 mod tools;

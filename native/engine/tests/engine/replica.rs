@@ -723,3 +723,20 @@ fn a_store_does_not_lead_in_a_term_that_its_log_has_reached() {
     assert_eq!(node.last(), last);
     node.engine.lead(6).expect("it leads");
 }
+
+#[test]
+fn a_follower_keeps_the_same_tallies_as_its_leader() {
+    use crate::common::tally::{counted, kept};
+    let _simulation = simulated();
+    let mut pair = Pair::new();
+    let mut rng = Rng(first_seed());
+    for node in [&pair.leader, &pair.follower] {
+        node.engine.set_sweeping(false);
+        counted(&node.engine);
+    }
+    for number in 0..200 {
+        let lsn = model::execute(&pair.leader.engine, &model::random_step(&mut rng, number));
+        pair.replicate(lsn.expect("written"), 9);
+        assert_eq!(kept(&pair.follower.engine), kept(&pair.leader.engine));
+    }
+}

@@ -31,6 +31,7 @@ use crate::format::record::delta::{Base, Deltas, LEAD_LEN, Member};
 use crate::format::record::{HEADER, align_up};
 use crate::keyspace::live::{ENTRY, Live};
 use crate::keyspace::object::Object;
+use crate::keyspace::tally::Tallied;
 pub(crate) use journal::Journal;
 
 /// Memory of a chain apart from its key, members and object: its table entry, its box, and their
@@ -83,6 +84,8 @@ pub(crate) struct Chain {
     usage: Usage,
     /// Its contribution to the data size, in bytes.
     size: u64,
+    /// Its contribution to the tally, if its key space has one.
+    pub tallied: Tallied,
     /// Set once its object has been seen with pages.
     root: Option<Box<RootSize>>,
     /// Receives its deltas while it is being converted to pages.
@@ -137,6 +140,7 @@ impl Chain {
             object_bytes: 0,
             usage: Usage::default(),
             size: 0,
+            tallied: Tallied::default(),
             root: None,
             journal: None,
             used_s: now_s,

@@ -119,6 +119,13 @@ impl Index {
         self.saved_bytes
     }
 
+    /// The memory that a few percent more keys would add. Tables fill evenly, so they all double
+    /// at about the same time, when they are seven eighths full.
+    pub(crate) fn imminent_bytes(&self) -> u64 {
+        let slots = (self.len + self.len / 5).next_power_of_two();
+        (slots * size_of::<Cell>() as u64).saturating_sub(self.bytes + self.saved_bytes)
+    }
+
     /// Keys that have been added since the index was created or loaded.
     pub(crate) fn insertions(&self) -> u64 {
         self.insertions
@@ -376,6 +383,15 @@ impl Index {
     /// The entries of one table.
     pub(crate) fn entries(&self, number: usize) -> impl Iterator<Item = Slot> + '_ {
         self.leaves.get(number).into_iter().flat_map(|leaf| leaf.table().entries())
+    }
+
+    /// About `count` entries: all with the hashes from `first` up to the one that is returned.
+    pub(crate) fn entries_from(&self, first: u32, count: usize) -> (Vec<Slot>, u32) {
+        let Some(table) = self.table_of(first) else { return (Vec::new(), 1 << HASH_BITS) };
+        let parts = (table.cells().len() / count).next_power_of_two();
+        let width: u32 = 1 << HASH_BITS.saturating_sub(table.depth() + parts.ilog2());
+        let end = (first + 1).next_multiple_of(width);
+        (table.entries().filter(|slot| (first..end).contains(&slot.hash())).collect(), end)
     }
 
     /// The next table from `from` on that may have an entry that expires before `before_s`, in Unix

@@ -65,7 +65,7 @@ impl CorruptValue {
 
     /// Attributes the corruption to the chain with this stamp, whose key is known.
     pub(crate) fn of_chain(self, stamp: u64, key: &[u8], meta: Meta) -> CorruptValue {
-        CorruptValue { stamp, name: Some(Name { key: key.into(), meta }), ..self }
+        CorruptValue { stamp, name: Some(Name::of_chain(key, meta)), ..self }
     }
 
     /// Sets whether the corruption is permanent.

@@ -16,6 +16,7 @@ use crate::keyspace::cache::Cache;
 use crate::keyspace::chains::{Chains, HeapGauge};
 use crate::keyspace::index::{Index, Slot, SlotPosition};
 use crate::keyspace::live::Live;
+use crate::keyspace::tally::Tally;
 
 pub(crate) use corrupt_values::{CorruptValue, CorruptValues};
 use listing::ListingChanges;
@@ -36,13 +37,21 @@ pub(crate) struct Space {
     /// The values that are kept as objects.
     pub chains: Chains,
     pub listing: ListingChanges,
+    /// Its keys by class, while somebody asks for them.
+    pub tally: Option<Box<Tally>>,
 }
 
 impl Space {
     pub(crate) fn new(id: u32, deferred_free: &DeferredFree, heap: &HeapGauge) -> Space {
         let (index, chains) = (Index::new(deferred_free.clone()), Chains::new(heap.clone()));
         let (ends, listing) = Default::default();
-        Space { id, index, ends, lsn: 0, chains, listing }
+        Space { id, index, ends, lsn: 0, chains, listing, tally: None }
+    }
+
+    /// The tally, if it counts the keys with this hash.
+    #[inline]
+    pub(crate) fn tally_of(&mut self, hash: u32) -> Option<&mut Tally> {
+        self.tally.as_deref_mut().filter(|tally| tally.covers(hash))
     }
 
     /// Finds the entry with this hash whose chain includes the record at `address`, and the chain's

@@ -9,10 +9,11 @@ use std::collections::VecDeque;
 use ferric_runtime::random::HashMap;
 
 use crate::format::meta::Meta;
+use crate::format::record::{Header, Kind};
 use crate::keyspace::working_set::{KeyId, PinnedKeys};
 
 /// Bytes per name besides its key: its share of the map and the queue, and the allocator's header.
-const OVERHEAD_BYTES: u64 = 120;
+const OVERHEAD_BYTES: u64 = 128;
 /// Names that are dropped under one hold of the shard's lock.
 const TRIM_BATCH: usize = 1024;
 /// Pinned names that an insertion passes over: more than it adds, so released ones do not pile up.
@@ -23,9 +24,25 @@ const SKIPS_PER_INSERT: usize = 2;
 pub(crate) struct Name {
     pub key: Box<[u8]>,
     pub meta: Meta,
+    /// The length of its record on disk; 0 if the value is a chain.
+    pub stored_len: u32,
+    pub is_compressed: bool,
 }
 
 impl Name {
+    pub(crate) fn of_record(key: &[u8], header: &Header) -> Name {
+        Name {
+            key: key.into(),
+            meta: Meta::of(header),
+            stored_len: header.total_len().try_into().unwrap_or(u32::MAX),
+            is_compressed: header.kind == Kind::PutCompressed,
+        }
+    }
+
+    pub(crate) fn of_chain(key: &[u8], meta: Meta) -> Name {
+        Name { key: key.into(), meta, stored_len: 0, is_compressed: false }
+    }
+
     fn bytes(&self) -> u64 {
         OVERHEAD_BYTES + self.key.len() as u64
     }
@@ -119,7 +136,7 @@ mod tests {
 
     #[test]
     fn the_oldest_names_are_evicted_unless_commands_need_them() {
-        let name = Name { key: b"key".as_slice().into(), meta: Meta::default() };
+        let name = Name::of_chain(b"key", Meta::default());
         let pins = &PinnedKeys::default();
         let small = NameLimit { bytes: 10 * name.bytes(), pins };
         let (mut names, id) = (Names::default(), |n: u32| (u64::from(n), (0, n)));

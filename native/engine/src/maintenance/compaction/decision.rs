@@ -196,7 +196,7 @@ impl<'c> RecordFilter<'c> {
             Some(ChainLocation::Newest(_)) => Decision::Stay,
             None if self.is_to_expire(shard, record.header.end(), now_ms) => {
                 self.core.note_expired(space, key, record.header.end());
-                self.expire(shard, (space, place), record.header.end(), guard);
+                self.expire(shard, (space, place), key, record.header.end(), guard);
                 self.unless_droppable(&record.header, Decision::End)
             }
             None => Decision::Copy,
@@ -227,7 +227,8 @@ impl<'c> RecordFilter<'c> {
         let (end, newest) = (chain.meta.end(), chain.records.newest());
         if self.is_to_expire(shard, end, now_ms) {
             self.core.note_expired(number, &chain.key, end);
-            self.expire(shard, (number, place), end, guard);
+            let key = chain.key.clone();
+            self.expire(shard, (number, place), &key, end, guard);
             // Only the newest record shows that the value has expired, so it becomes the tombstone.
             let is_newest = newest.address() == record.address;
             let end = || self.unless_droppable(&record.header, Decision::End);
@@ -254,12 +255,14 @@ impl<'c> RecordFilter<'c> {
         &self,
         shard: &mut Shard,
         (number, place): (usize, SlotPosition),
+        key: &[u8],
         end: End,
         guard: &Guard,
     ) {
+        let slot = shard.spaces[number].index.slot(place);
+        self.core.untally(shard, (number, key), slot, guard);
         let Shard { spaces, live, view, .. } = shard;
         let space = &mut spaces[number];
-        let slot = space.index.slot(place);
         if let Some((_, chain)) = space.chains.of_slot(slot)
             && chain.changed >= self.core.log.durable()
         {

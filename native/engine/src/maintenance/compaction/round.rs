@@ -253,6 +253,7 @@ impl<'m> Round<'m> {
         };
         let outcome = match compressor.compress(value) {
             Some(packed) => {
+                self.core.keyspace.tallying().note_compression(&record.header, key, packed.len());
                 let (kind, value_len) = (Kind::PutCompressed, packed.len() as u32);
                 self.copy(record, &Header { kind, value_len, ..record.header }, key, packed)
             }

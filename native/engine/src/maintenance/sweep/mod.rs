@@ -162,6 +162,7 @@ impl Sweeper {
                 budget,
             );
             self.release_flushed();
+            self.core.drop_idle_tallies();
             self.run_periodic_task();
             self.disk.refresh();
             watchdog.iter_mut().for_each(|it| it.round(&self.core, &self.files));

@@ -11,6 +11,7 @@ use crate::keyspace::missing::{Missing, Part};
 use crate::keyspace::shard::{ExpiryCounts, Shard};
 use crate::log::counters::Counters;
 use crate::store::core::Core;
+use crate::store::tally::Sources;
 
 /// How a sweep treats entries whose expiry or name is not in memory.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -22,8 +23,8 @@ pub(crate) enum Precision {
 }
 
 /// Removes the expired entries of one index table of a key space; returns how many slots it
-/// scanned, and how many entries it removed. If expired keys have to be reported, those whose names
-/// are on disk stay, and are added to `missing`.
+/// scanned, and how many entries it removed. If expired keys have to be reported or tallied, those
+/// whose names are on disk stay, and are added to `missing`.
 pub(crate) fn sweep_table(
     core: &Core,
     shard: &mut Shard,
@@ -88,6 +89,15 @@ pub(crate) fn sweep_table(
                         return true;
                     }
                 },
+            }
+        }
+        if let Some(tally) = space.tally.as_mut().filter(|tally| tally.covers(slot.hash())) {
+            let sources = Sources { chains: &space.chains, names, live };
+            let is_named = core.untally_in(tally, &sources, *slot, None, &guard).is_some();
+            // A key that has just been reported must not be reported again.
+            if !(is_named || lost.is_some() || is_exact || follows[usize::from(of_contents)]) {
+                missing.add(part, space.id, *slot, Part::Name);
+                return true;
             }
         }
         view.note_deletion(slot.hash(), *mark);

@@ -213,7 +213,7 @@ impl Locked<'_, '_> {
             }
             Kind::Put | Kind::PutCompressed | Kind::BasePart | Kind::Spaces => {
                 let old = found.map(|found| (found.place, found.slot));
-                self.point(key, old, address, meta.end(), len);
+                self.point(key, old, address, meta, len);
             }
         }
         Ok(ApplyOutcome::Done)
@@ -234,6 +234,7 @@ impl Locked<'_, '_> {
                 let position = self.position(key);
                 let Shard { spaces, live, .. } = &mut *self.shards[position].1;
                 spaces[usize::from(key.space)].chains.rebase(handle, records, live);
+                self.access.core.retally(&mut spaces[usize::from(key.space)], handle);
             }
             _ => self.replace(key, found, header, records),
         }
@@ -243,7 +244,7 @@ impl Locked<'_, '_> {
     fn replace(&mut self, key: &Key<'_>, found: Option<Found>, header: &Header, records: Records) {
         let (meta, newest) = (Meta::of(header), records.newest());
         let old = found.map(|found| (found.place, found.slot));
-        self.point(key, old, newest.address(), meta.end(), header.total_len());
+        self.point(key, old, newest.address(), meta, header.total_len());
         if records.single_put().is_none() {
             let named = (key.bytes, key.hash);
             self.point_to_chain(key, Chain::new(named, meta, records, None, self.access.now_s));

@@ -8,6 +8,7 @@ use crate::format::spaces::{Flush, HIDDEN, SpaceTable, is_hidden};
 use crate::format::version::Format;
 use crate::keyspace::index::Slot;
 use crate::keyspace::shard::Space;
+use crate::keyspace::tally::Tally;
 
 /// A planned flush or swap of a store's key spaces.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -180,6 +181,7 @@ impl Locked<'_, '_> {
                     Space::new(id, &core.log.deferred_free, &core.collections.objects().heap);
                 let old = std::mem::replace(space, fresh);
                 space.lsn = address + 1;
+                space.tally = old.tally.as_ref().map(|tally| Tally::new(tally.classify, true));
                 core.keyspace.spaces().uncounted.fetch_add(1, Ordering::Relaxed);
                 core.keyspace.spaces().emptied.lock().push((usize::from(*number), old));
             }

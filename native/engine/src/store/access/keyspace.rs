@@ -391,7 +391,7 @@ impl Access<'_> {
                 let value = object.map_or(&[][..], |object| object.bytes());
                 visit(&chain.key, Entry { meta, value, object, idle_seconds });
             }
-            Visit::Named(Name { key, meta }) | Visit::Lost(Name { key, meta }) => {
+            Visit::Named(Name { key, meta, .. }) | Visit::Lost(Name { key, meta, .. }) => {
                 visit(key, Entry { meta: *meta, value: &[], object: None, idle_seconds });
             }
         }

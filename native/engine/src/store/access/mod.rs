@@ -17,6 +17,7 @@ use crate::store::observer::Changed;
 use crate::store::pages::{Due, LoadedPage};
 
 mod apply;
+pub(crate) mod census;
 mod changes;
 mod cursor;
 mod durable_keys;

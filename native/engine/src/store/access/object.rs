@@ -389,6 +389,7 @@ impl Locked<'_, '_> {
                 object.leave_to(&self.access.core.log.deferred_free);
             }
         }
+        self.access.core.retally(space, handle);
         self.access.note_listing(space, address, Some(before), Some(meta));
     }
 

@@ -68,7 +68,7 @@ impl Locked<'_, '_> {
         let object = self.object_for(source, &found, becomes);
         let end = old.as_ref().map(|old| old.meta.end());
         let entry = old.map(|old| (old.place, old.slot));
-        self.point(target, entry, addresses[0], meta.end(), len);
+        self.point(target, entry, addresses[0], meta, len);
         self.note_listing(target, addresses[0], old.map(|old| old.meta), Some(meta));
         let records = Records::shared(Member::new(addresses[0], len), base);
         let named = (target.bytes, target.hash);

@@ -9,13 +9,14 @@ use super::flush_swap::{Arrangement, Arranging};
 use super::{Access, Key, Locked};
 use crate::format::address::{CACHE, is_in_log};
 use crate::format::error::WriteError;
-use crate::format::meta::{Change, End, Meta};
+use crate::format::meta::{Change, Meta};
 use crate::format::record::delta::LEAD_LEN;
 use crate::format::record::{self, Kind, MAX_KEY, MAX_VALUE};
 use crate::format::spaces::Flush;
 use crate::keyspace::index::{Slot, SlotPosition};
 use crate::keyspace::missing::Part;
 use crate::keyspace::shard::Shard;
+use crate::keyspace::tally::Amount;
 use crate::log::{Tier, Write};
 use crate::store::pages::keys::UNCHANGED;
 
@@ -122,7 +123,15 @@ impl Locked<'_, '_> {
                 && core.log.update_in_place((key.shard, slot.address()), &header, &write, guard)
             {
                 (address, replaced_len) = (slot.address(), Some(len));
-                shard.live.lengthen(address, len - header.total_len());
+                let more = len - header.total_len();
+                shard.live.lengthen(address, more);
+                // The record is subtracted below with the length that it has now.
+                if more > 0
+                    && let Some(tally) = shard.spaces[usize::from(key.space)].tally_of(key.hash)
+                {
+                    let class = (tally.classify)(key.bytes);
+                    tally.grow(class, Amount::of_bytes(more, slot.has_own_expiry()));
+                }
             }
         }
         if address == 0 {
@@ -133,7 +142,7 @@ impl Locked<'_, '_> {
             core.log.append_in(writer, &[write], guard, |_, at| address = at)?;
         }
         let entry = old.map(|found| (found.place, found.slot));
-        access.point(shard, key, (entry, replaced_len), address, meta.end(), len);
+        access.point(shard, key, (entry, replaced_len), address, meta, len);
         let (space, before) = (&mut shard.spaces[usize::from(key.space)], old.map(|it| it.meta));
         access.note_listing(space, address, before, Some(meta));
         access.note_put(key, before.map(Meta::end), access.update());
@@ -407,7 +416,7 @@ impl Locked<'_, '_> {
         match op {
             Op::Put { meta, value, .. } => {
                 let len = record::total_len(key.bytes.len(), value.len());
-                self.point(key, entry, address, meta.end(), len);
+                self.point(key, entry, address, *meta, len);
             }
             Op::Delete { .. } | Op::Patch { .. } => {
                 self.access.depend_on(address);
@@ -426,16 +435,17 @@ impl Locked<'_, '_> {
         key: &Key<'_>,
         old: Option<(SlotPosition, Slot)>,
         address: u64,
-        end: End,
+        meta: Meta,
         len: u64,
     ) {
         let (access, shard) = self.parts(key);
-        access.point(shard, key, (old, None), address, end, len);
+        access.point(shard, key, (old, None), address, meta, len);
     }
 
     pub(super) fn remove(&mut self, key: &Key<'_>, place: SlotPosition, slot: Slot) {
         let (position, core) = (self.position(key), self.access.core);
         let shard = &mut *self.shards[position].1;
+        core.untally(shard, (key.space.into(), key.bytes), slot, &self.access.guard);
         let space = &mut shard.spaces[usize::from(key.space)];
         space.ends.remove(slot);
         space.index.remove(place);
@@ -463,7 +473,7 @@ impl Access<'_> {
         key: &Key<'_>,
         (old, old_len): (Option<(SlotPosition, Slot)>, Option<u64>),
         address: u64,
-        end: End,
+        meta: Meta,
         len: u64,
     ) {
         debug_assert!(is_in_log(address));
@@ -471,7 +481,10 @@ impl Access<'_> {
         self.wrote = true;
         let (now_s, usage) = (self.now_s, self.core.keyspace.usage());
         let stamp = old.map_or_else(|| usage.first(now_s), |(_, old)| usage.next(old, now_s));
-        let slot = Slot::new(key.hash, address, len, end, stamp);
+        let slot = Slot::new(key.hash, address, len, meta.end(), stamp);
+        if shard.spaces[usize::from(key.space)].tally.is_some() {
+            self.tally_put(shard, key, old.map(|(_, old)| old), meta, len);
+        }
         let core = self.core;
         let space = &mut shard.spaces[usize::from(key.space)];
         let Some((place, old)) = old else {

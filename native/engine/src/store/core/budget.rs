@@ -16,6 +16,8 @@ pub(crate) struct Budget {
     /// How many keys there were when the index reached its limit; `u64::MAX` while it is below.
     max_keys: AtomicU64,
     is_index_full: AtomicBool,
+    /// The last measurement of the index.
+    index_bytes: AtomicU64,
 }
 
 impl Budget {
@@ -27,6 +29,7 @@ impl Budget {
             max_index,
             max_keys: AtomicU64::new(u64::MAX),
             is_index_full: AtomicBool::new(false),
+            index_bytes: AtomicU64::new(0),
         }
     }
 
@@ -39,15 +42,21 @@ impl Budget {
     /// Records a measurement of the index. Deleting keys frees slots at once but shrinks the index
     /// only later, so beyond its limit the number of keys decides.
     pub(crate) fn note_index(&self, bytes: u64, keys: u64) {
-        let by_budget = self.max().saturating_add(self.max() / 4).max(MIN_INDEX_LIMIT);
-        let is_over = self.max_index.is_some_and(|limit| bytes >= limit.min(by_budget));
-        let max_keys = if is_over {
+        self.index_bytes.store(bytes, Ordering::Relaxed);
+        let max_keys = if self.index_headroom() == 0 {
             Some(self.max_keys.load(Ordering::Relaxed)).filter(|it| *it != u64::MAX).unwrap_or(keys)
         } else {
             u64::MAX
         };
         self.max_keys.store(max_keys, Ordering::Relaxed);
         self.is_index_full.store(keys >= max_keys, Ordering::Relaxed);
+    }
+
+    /// The bytes by which the index may grow before new keys are refused.
+    pub(crate) fn index_headroom(&self) -> u64 {
+        let by_budget = self.max().saturating_add(self.max() / 4).max(MIN_INDEX_LIMIT);
+        let limit = self.max_index.map_or(u64::MAX, |limit| limit.min(by_budget));
+        limit.saturating_sub(self.index_bytes.load(Ordering::Relaxed))
     }
 
     pub(crate) fn max(&self) -> u64 {

@@ -10,6 +10,7 @@ use crate::keyspace::live::DataSize;
 use crate::keyspace::shard::{Shard, View};
 use crate::keyspace::usage::Usage;
 use crate::store::options::Options;
+use crate::store::tally::Tallying;
 
 /// The part of [`Core`](super::Core) that leads from keys to records.
 pub(crate) struct Keyspace {
@@ -23,6 +24,7 @@ pub(crate) struct Keyspace {
     /// See [`Options::route`].
     route: fn(&[u8], u16) -> u16,
     usage: Arc<Usage>,
+    tallying: Tallying,
 }
 
 impl Keyspace {
@@ -40,6 +42,7 @@ impl Keyspace {
             hash_seed,
             route: options.route,
             usage: Arc::clone(&options.usage),
+            tallying: Tallying::default(),
         }
     }
 
@@ -76,5 +79,9 @@ impl Keyspace {
     #[inline]
     pub(crate) fn usage(&self) -> &Usage {
         &self.usage
+    }
+
+    pub(crate) fn tallying(&self) -> &Tallying {
+        &self.tallying
     }
 }

@@ -11,7 +11,6 @@ use ferric_runtime::time;
 
 use crate::base::io::File;
 use crate::format::address::ChainLocation;
-use crate::format::meta::Meta;
 use crate::format::record::frame::BLOCK;
 use crate::format::record::hint::{Hint, HintEntry};
 use crate::format::record::{HEADER, Header, View};
@@ -142,7 +141,7 @@ pub(super) fn names(core: &Core, number: u64, records: &HashSet<u64>) -> Vec<(u6
 }
 
 fn name_of(entry: &HintEntry<'_>) -> Name {
-    Name { key: entry.key.into(), meta: Meta::of(&entry.header) }
+    Name::of_record(entry.key, &entry.header)
 }
 
 /// The header and name stored in a record, read without verifying its checksum.
@@ -157,7 +156,7 @@ pub(super) fn own_name(core: &Core, record: u64) -> Option<(Header, Name)> {
     }
     let mut key = vec![0; header.key_len as usize];
     place.file.read_exact_at(&mut key, place.offset + HEADER as u64).ok()?;
-    Some((header, Name { key: key.into(), meta: Meta::of(&header) }))
+    Some((header, Name::of_record(&key, &header)))
 }
 
 /// Reads and verifies the record at an address.
@@ -261,6 +260,6 @@ fn holder(core: &Core, shard: &Shard, record: u64, (id, hash): (u32, u32)) -> Op
     if address == record && segment.is_some_and(|state| state.mapped) {
         return Some(Holder::Entry);
     }
-    let name = Name { key: key.into(), meta: Meta::of(&header) };
+    let name = Name::of_record(key, &header);
     Some(Holder::InMemory(number, name, value.to_vec()))
 }

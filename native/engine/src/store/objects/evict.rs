@@ -263,6 +263,9 @@ impl Core {
         let place = space.index.find(hash, is_it)?;
         let old = space.index.slot(place);
         let slot = Slot::new(hash, put.address(), put.size_bound() / 2, end, old.stamp());
+        if let Some(tally) = space.tally.as_mut().filter(|tally| tally.covers(hash)) {
+            tally.flatten(&chain.key, chain.tallied, len);
+        }
         live.add(put.address(), slot, len);
         let discarded = space.chains.take(handle, live);
         space.index.set(place, slot);

@@ -171,6 +171,7 @@ fn attach_to_chain(
             Counters::add(&core.log.counters.loaded, 1);
             let old = space.chains.set_used_object(handle, object, now_s);
             space.chains.get_mut(handle).into_iter().for_each(|chain| chain.count_size(live));
+            core.retally(space, handle);
             (None, old)
         }
         (Some(chain), Err(Malformed)) => {
@@ -258,12 +259,15 @@ impl Core {
         shard: &mut Shard,
         number: usize,
         place: SlotPosition,
-        chain: Chain,
+        mut chain: Chain,
         guard: &Guard,
     ) -> Option<u32> {
+        let old = shard.spaces[number].index.slot(place);
+        if shard.spaces[number].tally.is_some() {
+            self.tally_new_chain(shard, number, old, &mut chain, guard);
+        }
         let Shard { spaces, live, .. } = shard;
         let space = &mut spaces[number];
-        let old = space.index.slot(place);
         let handle = space.chains.insert(chain, live)?;
         self.leave(live, &mut space.chains, old, guard);
         space.index.set(place, old.moved_to(ChainLocation::Handle(handle).address()));

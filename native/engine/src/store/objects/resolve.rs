@@ -125,6 +125,8 @@ fn enter(
     describe(&mut chain);
     let Shard { spaces, live, .. } = shard;
     let space = &mut spaces[number];
+    // A census passes an unresolved chain only if it is damaged.
+    space.tally.take_if(|tally| tally.covers(slot.hash()));
     // Handles cannot run out: memory would be exhausted first.
     let handle = space.chains.insert(chain, live)?;
     space.chains.note_resolved(entry.newest.address(), live);

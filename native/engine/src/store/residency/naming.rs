@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use super::completion::find;
 use crate::base::io::lacks_descriptors;
-use crate::format::meta::Meta;
 use crate::format::record::hint::{Hint, HintBlocks, HintHeader};
 use crate::format::record::{Header, Kind, View};
 use crate::keyspace::fetch::{ColdRef, Extent, ReadHandler};
@@ -159,7 +158,7 @@ impl Core {
     /// Keeps the name if an entry still needs it. False if the header does not match the entry; the
     /// name is then kept only without `check`.
     fn keep_name(&self, cold: &ColdRef, header: &Header, key: &[u8], check: bool) -> bool {
-        let name = Name { key: key.into(), meta: Meta::of(header) };
+        let name = Name::of_record(key, header);
         let (number, hash) = (usize::from(cold.shard), self.hash(key));
         let limit = self.name_limit();
         let shard = &mut *self.keyspace.shards()[number].write();

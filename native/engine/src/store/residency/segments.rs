@@ -138,18 +138,22 @@ impl Core {
     fn measure_shards(&self) -> (u64, u64, u64) {
         let (mut bytes, mut fetched, mut keys) = (self.residency.naming().bytes(), 0, 0);
         let mut saved = 0;
+        let mut tallies = 0;
         for shard in self.keyspace.shards() {
             let shard = shard.read();
             bytes += shard.cache.ghost_bytes() + shard.names.bytes();
             fetched += shard.cache.counts().insertions;
             for space in &shard.spaces {
                 bytes += space.index.bytes() + space.chains.table_bytes();
+                tallies += space.tally.as_ref().map_or(0, |tally| tally.bytes());
                 saved += space.index.saved_bytes();
                 keys += space.index.len();
             }
         }
         // Recovery builds unpacked tables, so packing must not admit more keys.
         self.residency.memory().note_index(bytes + saved, keys);
+        // Asking for a tally must not get new keys refused.
+        bytes += tallies;
         (bytes, self.collections.objects().uses.load(Ordering::Relaxed), fetched)
     }
 
