@@ -191,8 +191,8 @@ defmodule FerricStore.Cluster do
   defdelegate remove_group(group, options \\ []), to: FerricStore.Cluster.Rebalance
 
   @doc """
-  Returns the keys, bytes and commands per second of each slot that has any. It reads the names of
-  all keys.
+  Returns the keys, bytes and commands per second of each slot that has any. The first call reads
+  the names of all keys.
   """
   @spec slot_stats(keyword()) ::
           {:ok, [FerricStore.Cluster.SlotStats.row()]} | {:error, String.t()}

@@ -230,9 +230,21 @@ defmodule FerricStore.Native do
         ) :: [{non_neg_integer(), non_neg_integer(), String.t()}]
   defnif move_plan(groups, weights, min_total, leaving)
 
-  @doc "On a leader: continues the measurement of its slots that has this ID."
-  @spec slot_sizes(cluster_node(), pos_integer()) :: {:ok, tuple()} | {:error, String.t()}
-  defnif slot_sizes(node, id)
+  @doc "On a leader: continues the measurement of its slots."
+  @spec slot_sizes(cluster_node()) :: {:ok, tuple()} | {:error, String.t()}
+  defnif slot_sizes(node)
+
+  @doc "What these slots need on the node that gets them."
+  @spec move_demand(cluster_node(), String.t()) :: {:ok, tuple()} | {:error, String.t()}
+  defnif move_demand(node, slots)
+
+  @doc "Whether this node can take so much more."
+  @spec move_capacity(cluster_node(), map()) :: {:ok, :fits | tuple()} | {:error, String.t()}
+  defnif move_capacity(node, demand)
+
+  @doc "On a leader: lets the move with this ID exceed `maxmemory`."
+  @spec move_allow_eviction(cluster_node(), pos_integer()) :: {:ok, :ok} | {:error, String.t()}
+  defnif move_allow_eviction(node, id)
 
   @doc "The slots for which this node has executed commands, with their number."
   @spec slot_commands(cluster_node()) :: [{non_neg_integer(), pos_integer()}]

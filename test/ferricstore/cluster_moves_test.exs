@@ -98,6 +98,20 @@ defmodule FerricStore.ClusterMovesTest do
     assert slots(old) == %{0 => "0-16383", 1 => ""}
   end
 
+  test "a plan says what exceeds maxmemory, and evicts once it is accepted", nodes do
+    %{old: old} = nodes
+    add_group(nodes)
+    assert {:ok, _output} = cluster(old, ~w(rebalance --yes))
+    assert :ok = command(old, ~w(CONFIG SET maxmemory 4mb maxmemory-policy volatile-lru))
+    assert {{:error, reason}, _output} = cluster(old, ~w(remove-group 1 --yes))
+    assert reason =~ "volatile-lru can evict only 0 MiB"
+
+    assert :ok = command(old, ~w(CONFIG SET maxmemory-policy allkeys-lru))
+    assert {:ok, output} = cluster(old, ~w(remove-group 1 --yes))
+    assert output =~ "WARNING: group 0 will evict keys"
+    wait_until(fn -> command(old, ["DBSIZE"]) in 190..210 end)
+  end
+
   test "an aborted move leaves nothing on its target", %{old: old, new: new} = nodes do
     add_group(nodes)
     begin_slow_move(nodes)

@@ -298,8 +298,10 @@ defmodule FerricStore.Cluster.Groups do
     do:
       with({:error, reason} <- Native.group_reserve(Cluster.node(), origin), do: failure(reason))
 
-  def answer({:slot_sizes, id}),
-    do: with({:error, reason} <- Native.slot_sizes(Cluster.node(), id), do: failure(reason))
+  def answer({:capacity, request}), do: FerricStore.Cluster.Capacity.answer(request)
+
+  def answer({:slot_sizes, _id}),
+    do: with({:error, reason} <- Native.slot_sizes(Cluster.node()), do: failure(reason))
 
   def answer(:slot_commands),
     do: {:ok, {Cluster.status().name, Native.slot_commands(Cluster.node())}}

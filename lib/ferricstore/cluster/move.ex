@@ -5,7 +5,7 @@ defmodule FerricStore.Cluster.Move do
   """
 
   alias FerricStore.{Cluster, Native}
-  alias FerricStore.Cluster.{Groups, Membership, MovePlan, SlotStats, Split}
+  alias FerricStore.Cluster.{Capacity, Groups, Membership, MovePlan, SlotStats, Split}
 
   @mebibyte 1024 * 1024
   # In MiB per second.
@@ -58,6 +58,7 @@ defmodule FerricStore.Cluster.Move do
 
   defp measure_and_move(moves, leaders, options) do
     with {:ok, sizes} <- SlotStats.sizes(Enum.map(moves, &elem(&1, 0)), waiting(options)),
+         leaders = MovePlan.measured(leaders, sizes),
          do: carry_out(Enum.map(moves, &MovePlan.new(&1, sizes)), leaders, options)
   end
 
@@ -85,18 +86,19 @@ defmodule FerricStore.Cluster.Move do
       cond do
         options[:dry_run] -> :ok
         options[:confirm] && not options[:confirm].() -> {:error, "nothing was changed"}
-        true -> moves |> Stream.map(&move(&1, options)) |> Enum.find(:ok, &(&1 != :ok))
+        true -> moves |> Stream.map(&move(&1, warnings, options)) |> Enum.find(:ok, &(&1 != :ok))
       end
     end
   end
 
-  defp move(%{source: source, target: target} = move, options) do
+  defp move(%{source: source, target: target} = move, warnings, options) do
     planned = Map.take(move, [:slots, :target, :bytes])
     rate = ceil((options[:rate] || @rate) * @mebibyte)
     id = :rand.uniform(Bitwise.bsl(1, 62))
     planned = Map.merge(planned, %{id: id, rate: rate, handed_over: false})
 
     with :ok <- await_idle([source, target], options),
+         {:ok, :ok} <- repeat(options, fn -> Capacity.accept(warnings, target, id) end),
          {:ok, _record} <- ask(source, {:change, {:move, planned}}, options),
          do: follow(source, planned, options)
   end

@@ -3,8 +3,8 @@ defmodule FerricStore.Cluster.MovePlan do
   Checks moves of slots before the first one begins, and describes them to the operator.
   """
 
-  alias FerricStore.{Cluster, Embedded, Native}
-  alias FerricStore.Cluster.{Groups, Peers, SlotStats, SplitPlan}
+  alias FerricStore.{Cluster, Native}
+  alias FerricStore.Cluster.{Capacity, Groups, Peers, SlotStats, SplitPlan}
 
   @typedoc "What the leaders of the groups have answered to `:describe`, by ID."
   @type leaders :: %{non_neg_integer() => map()}
@@ -21,9 +21,6 @@ defmodule FerricStore.Cluster.MovePlan do
   # As in native/cluster/src/configuration.rs.
   @version_with_moves 4
   @mebibyte 1024 * 1024
-  # See "The budget" in docs/operations/memory.md.
-  @index_bytes_per_key 20
-  @min_index_bytes 112 * @mebibyte
 
   @doc """
   Describes the groups. Those in `needed` must answer, and so must all others until slots have
@@ -57,20 +54,36 @@ defmodule FerricStore.Cluster.MovePlan do
     %{source: source, target: target, slots: slots, keys: Enum.sum(keys), bytes: Enum.sum(bytes)}
   end
 
+  @doc """
+  Gives the groups that were measured the sum of their slots as their bytes. The figure of a store
+  also has the changes that it has logged for its collections, which do not move.
+  """
+  @spec measured(leaders(), SlotStats.sizes()) :: leaders()
+  def measured(leaders, sizes) do
+    Map.new(leaders, fn {id, leader} ->
+      %{bytes: bytes} = new({id, id, leader.record.slots}, sizes)
+      {id, if(bytes > 0, do: %{leader | bytes: bytes}, else: leader)}
+    end)
+  end
+
   @doc "Checks that each target can hold what it receives. Returns warnings."
-  @spec check([t()], leaders()) :: {:value, [String.t()]} | {:error | :not_yet, String.t()}
+  @spec check([t()], leaders()) ::
+          {:value, [Capacity.warning()]}
+          | {:error | :not_yet, String.t()}
+          | {:progress, String.t(), term()}
   def check(moves, leaders) do
     moves
     |> Enum.group_by(& &1.target)
     |> Enum.reduce_while({:value, []}, fn {id, received}, {:value, warnings} ->
-      {keys, bytes} = {sum(received, :keys), sum(received, :bytes)}
+      answers = conditions(id)
+      # A node that does not answer catches up later, as after any outage.
+      running = for {node, {:ok, _conditions}} <- answers, do: node
       sources = Enum.map(received, &leaders[&1.source])
 
       with :ok <- check_settings(id, leaders[id], sources),
-           :ok <- check_nodes(id, bytes, sources),
+           :ok <- check_durability(answers, sources),
            :ok <- check_replicas(id),
-           :ok <- check_index(id, leaders[id], keys),
-           {:ok, more} <- check_limit(id, (leaders[id].bytes || 0) + bytes) do
+           {:ok, more} <- Capacity.check(id, received, running) do
         {:cont, {:value, warnings ++ more}}
       else
         failure -> {:halt, failure}
@@ -87,27 +100,25 @@ defmodule FerricStore.Cluster.MovePlan do
     end
   end
 
-  # A node that does not answer catches up later, as after any outage.
-  defp check_nodes(id, bytes, sources) do
+  defp conditions(id) do
     members = for %{id: ^id} = group <- Groups.list(), member <- group.members, do: member
     own = Cluster.status().name
 
-    peers =
-      for {name, at} <- members, do: if(name == own, do: :self, else: %{name: name, address: at})
+    nodes =
+      for {name, at} <- members,
+          do: {name, if(name == own, do: :self, else: %{name: name, address: at})}
 
-    answers = Enum.zip(members, Peers.call_all(peers, {:groups, :conditions}))
+    Enum.zip(nodes, Peers.call_all(Enum.map(nodes, &elem(&1, 1)), {:groups, :conditions}))
+  end
+
+  defp check_durability(answers, sources) do
     durable? = Enum.any?(sources, &(&1.durability == :quorum))
 
     Enum.find_value(answers, :ok, fn
-      {{name, _address}, {:ok, {:ok, %{durability: :async}}}} when durable? ->
+      {{name, _peer}, {:ok, {:ok, %{durability: :async}}}} when durable? ->
         {:error,
          "#{name} has the durability async, so a crash could lose acknowledged writes to the " <>
            "moved slots; restart it with FERRICSTORE_DURABILITY=quorum"}
-
-      {{name, _address}, {:ok, {:ok, %{free_bytes: free}}}} when free < bytes ->
-        {:error,
-         "#{name} has #{mebibytes(free)} MiB of free disk space, and would receive " <>
-           "#{mebibytes(bytes)} MiB; free some space or enlarge its disk"}
 
       _fits ->
         nil
@@ -119,34 +130,8 @@ defmodule FerricStore.Cluster.MovePlan do
          do: SplitPlan.check_replicas(members, "group #{id}")
   end
 
-  defp check_index(id, target, keys) do
-    bytes = ((target.keys || 0) + keys) * @index_bytes_per_key
-
-    if bytes <= max(target.max_memory || bytes, @min_index_bytes),
-      do: :ok,
-      else:
-        {:error,
-         "the index of group #{id} would need #{mebibytes(bytes)} MiB; raise its " <>
-           "FERRICSTORE_MAX_MEMORY, or move fewer slots"}
-  end
-
-  defp check_limit(id, bytes) do
-    problem = "group #{id} would have #{mebibytes(bytes)} MiB, which is more than maxmemory"
-
-    # CONFIG may be a disabled command.
-    with %{"maxmemory" => limit, "maxmemory-policy" => policy} <-
-           Embedded.command(~w(CONFIG GET maxmemory maxmemory-policy), []),
-         limit when limit > 0 and limit < bytes <- String.to_integer(limit) do
-      if policy == "noeviction",
-        do: {:error, "#{problem}; raise it, or move fewer slots"},
-        else: {:ok, ["#{problem}, so it will evict keys"]}
-    else
-      _no_limit -> {:ok, []}
-    end
-  end
-
   @doc "The lines that show a plan."
-  @spec describe([t()], leaders(), [String.t()]) :: [String.t()]
+  @spec describe([t()], leaders(), [Capacity.warning()]) :: [String.t()]
   def describe(moves, leaders, warnings) do
     lines =
       for move <- moves do
@@ -159,7 +144,7 @@ defmodule FerricStore.Cluster.MovePlan do
     afterwards =
       Enum.map_join(ids, ", ", &"group #{&1} #{mebibytes(bytes_after(&1, moves, leaders))} MiB")
 
-    lines ++ ["afterwards: #{afterwards}" | Enum.map(warnings, &"WARNING: #{&1}")]
+    lines ++ ["afterwards: #{afterwards}" | Enum.map(warnings, &"WARNING: #{elem(&1, 2)}")]
   end
 
   defp bytes_after(id, moves, leaders) do

@@ -34,7 +34,7 @@ defmodule FerricStore.Cluster.Rebalance do
          {:ok, leaders} <- Move.repeat(options, fn -> MovePlan.leaders(:all) end),
          :ok <- check_coverage(leaders),
          {:ok, sizes} <- SlotStats.sizes(Map.keys(leaders), Move.waiting(options)),
-         do: {:ok, leaders, sizes}
+         do: {:ok, MovePlan.measured(leaders, sizes), sizes}
   end
 
   defp check_coverage(leaders) do

@@ -22,7 +22,7 @@ defmodule FerricStore.Cluster.SlotStats do
   @shown_slots 10
   @header ["SLOT", "GROUP", "KEYS", "BYTES", "COMMANDS/S"]
 
-  @doc "Measures the groups with these IDs. That reads the names of all their keys."
+  @doc "Measures the groups with these IDs."
   @spec sizes([non_neg_integer()], keyword()) :: {:ok, sizes()} | {:error, String.t()}
   def sizes(ids, options) do
     Enum.reduce_while(ids, {:ok, %{}}, fn id, {:ok, all} ->
@@ -34,6 +34,7 @@ defmodule FerricStore.Cluster.SlotStats do
   end
 
   defp measure(id, options) do
+    # Release 0.3.0 needs the ID to continue a measurement.
     request = {:slot_sizes, :rand.uniform(Bitwise.bsl(1, 62))}
 
     Membership.repeat(options, fn ->

@@ -78,6 +78,7 @@ pub enum EvictionOutcome {
 pub struct Eviction {
     /// In bytes; 0 for no limit.
     limit: AtomicU64,
+    exempt_bytes: AtomicU64,
     /// Index in [`POLICIES`].
     policy: AtomicUsize,
     samples: AtomicUsize,
@@ -96,6 +97,7 @@ impl Default for Eviction {
     fn default() -> Eviction {
         Eviction {
             limit: AtomicU64::new(0),
+            exempt_bytes: AtomicU64::new(0),
             policy: AtomicUsize::new(POLICIES.len() - 1),
             samples: AtomicUsize::new(5),
             databases: DatabaseSet::default(),
@@ -123,6 +125,16 @@ impl Eviction {
     pub fn set_limit(&self, bytes: u64) {
         self.limit.store(bytes, Relaxed);
         self.exhausted.store(false, Relaxed);
+    }
+
+    /// The bytes of the store that do not count toward `maxmemory`.
+    pub fn exempt_bytes(&self) -> u64 {
+        self.exempt_bytes.load(Relaxed)
+    }
+
+    /// Sets [`Eviction::exempt_bytes`].
+    pub fn set_exempt_bytes(&self, bytes: u64) {
+        self.exempt_bytes.store(bytes, Relaxed);
     }
 
     /// `maxmemory-policy`.
@@ -186,7 +198,10 @@ impl Eviction {
     fn is_exceeded(&self, access: &Access<'_>) -> bool {
         let limit = self.limit();
         // A store that replicates another server keeps all keys, as a Redis replica does.
-        limit != 0 && (limit < MIN_LIMIT_BYTES || access.exceeds(limit)) && !access.has_source()
+        limit != 0
+            && (limit < MIN_LIMIT_BYTES
+                || access.exceeds(limit.saturating_add(self.exempt_bytes())))
+            && !access.has_source()
     }
 
     /// Number of keys evicted since startup.

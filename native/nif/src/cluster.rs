@@ -1,6 +1,7 @@
 //! The NIFs that run a cluster node beside its store; see `ferric_cluster`.
 
 mod announcer;
+mod capacity;
 mod groups;
 mod links;
 mod moves;

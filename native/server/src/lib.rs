@@ -53,6 +53,9 @@ pub mod export {
 
 /// The groups of a sharded cluster: their splits and moves, and their data directories.
 pub mod groups {
+    pub use crate::features::groups::capacity::{
+        Demand, Verdict, allow_eviction, check_capacity, demand_of,
+    };
     pub use crate::features::groups::map::{
         group_to_replace, load_group_map, merge_group_map, take_over_group,
     };
@@ -62,7 +65,7 @@ pub mod groups {
     };
     pub use crate::features::groups::seed::{reserve_group, write_first_store};
     pub use crate::features::groups::start::{await_other_groups, load_reminder};
-    pub use crate::features::groups::survey::{Measurement, Precision, measure_slots};
+    pub use crate::features::groups::survey::{Measurement, measure_slots};
     pub use crate::features::groups::{tend_groups, trim::trim_group};
     pub use crate::state::groups::Groups;
     pub use crate::state::groups::listing::{describe, describe_directory, directory_name};

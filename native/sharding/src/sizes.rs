@@ -4,10 +4,6 @@ use crate::slots::{SLOTS, SlotSet};
 
 /// With less data, the slots are halved instead: it says nothing about what is to come.
 const MIN_BYTES: u64 = 1 << 20;
-/// A sample is too uneven if one key has more than one in this many of its bytes.
-const MAX_SHARE_OF_ONE_KEY: u64 = 50;
-/// A sample has missed large keys if its estimate is off by more than one in this many bytes.
-const MAX_ERROR: u64 = 5;
 
 /// An amount of data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,32 +24,15 @@ impl Default for SlotSizes {
     }
 }
 
+impl FromIterator<Size> for SlotSizes {
+    /// Takes the sizes from slot 0 on.
+    fn from_iter<I: IntoIterator<Item = Size>>(sizes: I) -> SlotSizes {
+        let padded = sizes.into_iter().chain(std::iter::repeat(Size::default()));
+        SlotSizes(padded.take(SLOTS.into()).collect())
+    }
+}
+
 impl SlotSizes {
-    /// Counts one key.
-    pub fn add(&mut self, slot: u16, bytes: u64) {
-        if let Some(size) = self.0.get_mut(usize::from(slot)) {
-            (size.keys, size.bytes) = (size.keys + 1, size.bytes + bytes);
-        }
-    }
-
-    /// Estimates the sizes in a store from the slots and bytes of random keys. `None` if the sample
-    /// does not account for the store's `total`, because a few keys have much of it.
-    pub fn estimate(sample: &[(u16, u64)], total: Size) -> Option<SlotSizes> {
-        let largest = sample.iter().map(|(_, bytes)| *bytes).max()?;
-        let sampled: u64 = sample.iter().map(|(_, bytes)| bytes).sum();
-        let factor = total.keys as f64 / sample.len() as f64;
-        let scale = |number: u64| (number as f64 * factor).round() as u64;
-        if largest > sampled / MAX_SHARE_OF_ONE_KEY
-            || scale(sampled).abs_diff(total.bytes) > total.bytes / MAX_ERROR
-        {
-            return None;
-        }
-        let mut sizes = SlotSizes::default();
-        sample.iter().for_each(|(slot, bytes)| sizes.add(*slot, *bytes));
-        let scaled = |size: &Size| Size { keys: scale(size.keys), bytes: scale(size.bytes) };
-        Some(SlotSizes(sizes.0.iter().map(scaled).collect()))
-    }
-
     /// The size of one slot.
     pub fn of_slot(&self, slot: u16) -> Size {
         self.0.get(usize::from(slot)).copied().unwrap_or_default()
@@ -87,26 +66,13 @@ mod tests {
 
     #[test]
     fn a_large_slot_goes_to_the_side_that_has_less_besides() {
-        let upper = |keys: &[(u16, u64)]| {
+        let upper = |keys: &[(usize, u64)]| {
             let mut sizes = SlotSizes::default();
-            keys.iter().for_each(|(slot, mebibytes)| sizes.add(*slot, mebibytes << 20));
+            keys.iter().for_each(|(slot, mebibytes)| sizes.0[*slot].bytes += mebibytes << 20);
             sizes.upper_half(&SlotSet::all()).to_string()
         };
         assert_eq!(upper(&[(10, 40), (20, 30), (20, 28), (30, 2)]), "11-16383");
         assert_eq!(upper(&[(10, 2), (20, 58), (30, 40)]), "21-16383");
         assert_eq!([upper(&[]), upper(&[(5, 9)])], ["8192-16383"; 2]);
-    }
-
-    #[test]
-    fn a_sample_is_refused_if_it_misses_large_keys_or_depends_on_one() {
-        let mut sample: Vec<(u16, u64)> = (0..1000).map(|slot| (slot, 100)).collect();
-        let estimate = |sample: &[(u16, u64)], bytes| {
-            SlotSizes::estimate(sample, Size { keys: 50_000, bytes })
-                .map(|it| it.of(&SlotSet::all()))
-        };
-        assert_eq!(estimate(&sample, 5_200_000), Some(Size { keys: 50_000, bytes: 5_000_000 }));
-        assert_eq!(estimate(&sample, 9_000_000), None);
-        sample[0].1 = 80_000;
-        assert_eq!(estimate(&sample, 9_000_000), None);
     }
 }

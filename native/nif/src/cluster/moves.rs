@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ferric_cluster::{Command, Refusal};
 use ferric_engine::Options;
 use ferric_server::groups::{
-    Measurement, MoveStep, Precision, group_record, measure_slots, reserve_group, write_first_store,
+    Measurement, MoveStep, group_record, measure_slots, reserve_group, write_first_store,
 };
 use ferric_sharding::{Balance, GroupId, Move, MoveId, SLOTS, SlotSet};
 use rustler::{Atom, Binary, Encoder, Env, NifMap, NifTaggedEnum, ResourceArc, Term};
@@ -95,12 +95,12 @@ fn move_progress(node: ResourceArc<ClusterNode>) -> (String, u64) {
     node.moves.progress()
 }
 
-/// Continues the measurement with this ID.
+/// Continues the measurement.
 #[rustler::nif(schedule = "DirtyIo")]
-fn slot_sizes(env: Env<'_>, node: ResourceArc<ClusterNode>, id: u64) -> Result<SizesTerm, String> {
+fn slot_sizes(env: Env<'_>, node: ResourceArc<ClusterNode>) -> Result<SizesTerm, String> {
     with_server(env, &node, |server| {
         let own = group_record(server)?.slots;
-        Ok(match measure_slots(server, id, Precision::EachSlot)? {
+        Ok(match measure_slots(server)? {
             Measurement::Partial(keys) => SizesTerm::Measuring(keys),
             Measurement::Complete(sizes) => {
                 let all = own.iter().map(|slot| (slot, sizes.of_slot(slot)));

@@ -3,7 +3,7 @@
 use ferric_cluster::{PeerStatus, Status};
 use ferric_server::archive::owns_archive;
 use ferric_server::clock::steady_ms;
-use ferric_server::groups::{Measurement, Precision, check_change, group_record, measure_slots};
+use ferric_server::groups::{Measurement, check_change, group_record, measure_slots};
 use ferric_sharding::{
     Answer, Change, Follower, Parent, RecordSummary, Response, SlotSet, SlotSizes, Split, Step,
     has_enough_responses,
@@ -151,7 +151,7 @@ fn group_plan(
         let split = split.plan()?;
         record.check_plan(&split)?;
         check_change(server, &record, &Change::Plan(split.clone()))?;
-        let sizes = match measure_slots(server, split.id, Precision::Ranges)? {
+        let sizes = match measure_slots(server)? {
             Measurement::Partial(keys) => return Ok(PlanTerm::Measuring(keys)),
             Measurement::Complete(sizes) => sizes,
         };
@@ -203,8 +203,9 @@ fn group_next_step(
     Ok(DecisionTerm { step, work: decision.work, pause_ms: decision.pause_ms })
 }
 
-/// The free bytes on the disk of this node's data directory.
+/// The bytes that a new store could write on this node's disk, which leaves out its reserve.
 #[rustler::nif(schedule = "DirtyIo")]
 fn group_free_space(node: ResourceArc<ClusterNode>) -> Result<u64, String> {
-    node.io.free_space(&node.data_dir).map_err(|error| error.to_string())
+    let space = ferric_engine::usable_space(&*node.io, &node.data_dir);
+    space.map(|(usable, _reserve)| usable).map_err(|error| error.to_string())
 }

@@ -47,7 +47,7 @@ cluster status [--json] [--per-slot]
 Shows this node's role, the leader, the term and the committed frame; then each node's role,
 version, lag, disk and zone, in every group; how many more failures each group tolerates; and each
 fault with its remedy. It exits with 0 whatever the state.
---per-slot adds the keys, bytes and load of slots, for which it reads the names of all keys.
+--per-slot adds the keys, bytes and load of slots. Its first use reads the names of all keys.
 
     --json   print one JSON object, which is the form for scripts
 ";

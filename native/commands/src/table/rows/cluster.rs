@@ -143,8 +143,9 @@ static SUBCOMMANDS: &[Command] = &[
     admin_query("slaves", "The replicas of a node."),
     Command {
         since: "8.2.0",
-        complexity: "O(N) with N keys",
-        ..query("slot-stats", -4, NONDETERMINISTIC, "The keys, bytes and commands of slots.")
+        complexity: "O(N) with N slots. The first call reads the names of all keys.",
+        tips: &["nondeterministic_output", "request_policy:all_shards"],
+        ..query("slot-stats", -4, &[], "The keys, bytes and commands of slots.")
     },
     query("slots", 2, NONDETERMINISTIC, "Which nodes serve which slots."),
 ];

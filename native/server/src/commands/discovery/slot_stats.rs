@@ -2,12 +2,11 @@
 
 use std::cmp::Reverse;
 
-use ferric_runtime::random::random_u64;
 use ferric_sharding::{SLOTS, SlotSet};
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
-use crate::features::groups::survey::{Measurement, Precision, measure_slots};
+use crate::features::groups::survey::slot_amounts;
 use crate::node::context::{Args, Context, Fault, Outcome};
 
 const METRICS: [&str; 3] = ["key-count", "memory-bytes", "commands"];
@@ -73,23 +72,14 @@ fn parse(args: Args<'_>) -> Result<Choice, Fault> {
 pub(super) fn slot_stats(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (server, choice) = (ctx.caller.server, parse(args)?);
     ctx.move_to_worker()?;
-    let id = random_u64();
-    let sizes = ctx.access.unpinned(|| {
-        loop {
-            if let Measurement::Complete(sizes) = measure_slots(server, id, Precision::EachSlot)? {
-                break Ok(sizes);
-            }
-        }
-    });
-    let sizes =
-        sizes.map_err(|reason: String| format!("ERR cannot measure the slots: {reason}"))?;
+    let sizes = slot_amounts(ctx.access)?;
     let routes = server.groups().routes.load();
     let own = match routes.own {
         _ if !routes.is_sharded => SlotSet::all(),
         own => own.map(|own| routes.slots[own].clone()).unwrap_or_default(),
     };
-    let row = |slot| {
-        let size = sizes.of_slot(slot);
+    let row = |slot: u16| {
+        let size = sizes[usize::from(slot)];
         (slot, [size.keys, size.bytes, server.groups().load.of(slot)])
     };
     let mut rows: Vec<(u16, [u64; METRICS.len()])> = own.iter().map(row).collect();

@@ -2,6 +2,7 @@
 //! protocol. Routing needs only [`crate::node::groups`].
 
 pub(crate) mod alone;
+pub(crate) mod capacity;
 mod feed;
 mod handover;
 pub(crate) mod map;
@@ -31,7 +32,7 @@ use trim::compact_after_trim;
 /// What has failed. The next call tries again.
 pub fn tend_groups(server: &Server) -> Result<(), String> {
     let mut upkeep = server.groups().changing.lock();
-    let saved = save_map(server, &mut upkeep.saved);
+    let saved = save_map(server, &mut upkeep.saved).and(capacity::tend_exemption(server));
     tend_reminder(server);
     compact_after_trim(server, &mut upkeep.trimming_ms);
     // A follower that has just replaced a lost node lacks its group until it has the map.

@@ -7,16 +7,15 @@ pub(crate) mod saved;
 pub(crate) mod stored;
 pub(crate) mod violations;
 
-use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use ferric_commands::notifications::Post;
 use ferric_commands::slot::slot_of;
 use ferric_runtime::sync::Mutex;
-use ferric_sharding::{GroupId, Knowledge, Map, SlotSet, SlotSizes};
+use ferric_sharding::{GroupId, Knowledge, Map, SlotSet};
 
 use load::SlotLoad;
 use routes::Routes;
@@ -35,8 +34,8 @@ pub struct Groups {
     pub(crate) followed: ArcSwapOption<Followed>,
     pub(crate) violations: Violations,
     pub(crate) load: SlotLoad,
-    /// The unfinished ones, the latest first.
-    pub(crate) surveys: Mutex<VecDeque<Survey>>,
+    /// The bytes of pages that a move has stored ahead of their key.
+    pub(crate) arriving_page_bytes: AtomicU64,
     /// On a single server: the group that its store comes from, and its slots.
     pub(crate) alone: std::sync::OnceLock<(GroupId, SlotSet)>,
 }
@@ -68,23 +67,6 @@ pub(crate) struct Upkeep {
     pub(crate) trimming_ms: Option<u64>,
 }
 
-/// A measurement of all keys.
-#[derive(Default)]
-pub(crate) struct Survey {
-    pub(crate) id: u64,
-    /// If set, each key counts as so many bytes, and no value is read.
-    pub(crate) mean_bytes: Option<u64>,
-    pub(crate) database: u16,
-    pub(crate) cursor: u64,
-    pub(crate) keys: u64,
-    pub(crate) sizes: SlotSizes,
-}
-
-impl Survey {
-    /// Beyond this many, the one that has been left for longest is dropped.
-    pub(crate) const MAX_UNFINISHED: usize = 4;
-}
-
 /// A stored record, with what it lets this node read.
 pub(crate) struct Followed {
     pub(crate) encoded: Vec<u8>,
@@ -104,7 +86,7 @@ impl Default for Groups {
             followed: ArcSwapOption::empty(),
             violations: Violations::default(),
             load: SlotLoad::default(),
-            surveys: Mutex::default(),
+            arriving_page_bytes: AtomicU64::new(0),
             alone: std::sync::OnceLock::new(),
         }
     }

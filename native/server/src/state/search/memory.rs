@@ -158,6 +158,12 @@ impl Memory {
         usize::try_from(left).unwrap_or(usize::MAX)
     }
 
+    /// The bytes that a move may add. It stops short of where clients' writes would evict.
+    pub(crate) fn import_headroom(&self, engine: &Engine) -> u64 {
+        let limit = write_limit(engine);
+        (limit - limit / RELIEF_DIVISOR).saturating_sub(self.index_bytes.load(Relaxed))
+    }
+
     /// The bytes that an eviction has yet to free.
     pub(super) fn owed_bytes(&self) -> u64 {
         self.ledger.lock().owed_bytes

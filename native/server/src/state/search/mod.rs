@@ -15,6 +15,7 @@ pub(crate) mod merged;
 pub(crate) mod query;
 mod registry;
 pub(crate) mod saved;
+mod sizes;
 pub(crate) mod view;
 pub(crate) mod waiters;
 

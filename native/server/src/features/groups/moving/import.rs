@@ -1,10 +1,11 @@
 //! Stores the keys of a move on its target, as ordinary writes that no command shows yet.
 
 use std::borrow::Cow;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use ferric_commands::slot::shard_of;
-use ferric_engine::{Access, Key, Meta, NumberedPage, Op, PageImport};
+use ferric_engine::{Access, Amount, Key, Meta, NumberedPage, Op, PageImport};
 use ferric_fields::{Reader, Writer};
 use ferric_runtime::random::HashMap;
 use ferric_runtime::{thread, time};
@@ -15,6 +16,7 @@ use super::export::is_moving;
 use super::operation::{Name, Operation, encode_names};
 use super::{check_session, with_patience};
 use crate::base::clock::wall_clock_us;
+use crate::features::groups::capacity::{Demand, admit};
 use crate::node::context::{Fault, Outcome};
 use crate::node::server::Server;
 use crate::state::feed::consumers::{self, Consumer};
@@ -114,6 +116,7 @@ impl Import {
             consumers,
         };
         import.check(server)?;
+        server.groups().arriving_page_bytes.store(0, Relaxed);
         Ok((import, checkpoint.finish()))
     }
 
@@ -132,10 +135,6 @@ impl Import {
             return Err("the move has ended".to_owned().into());
         } else if server.engine().enter(0).flush_count() != self.progress.flush_count {
             return Err(CopyError::Outdated("it was flushed".into()));
-        } else if is_above_maxmemory(server) {
-            return Err("it has reached maxmemory; raise that, or abort the move"
-                .to_owned()
-                .into());
         }
         Ok(())
     }
@@ -165,6 +164,39 @@ impl Import {
         Err(refusal)
     }
 
+    /// What some operations need at most: each key is taken to be new. What cannot be evicted
+    /// shows in the next check, which is soon enough, since nothing is before the handover.
+    fn demand(&self, server: &Server, operations: &[Operation<'_>]) -> Result<Demand, String> {
+        let mut image_len = self.image.len();
+        let mut keys = Vec::new();
+        let amounts = operations.iter().map(|operation| match *operation {
+            Operation::Put { space, key, meta, image } => {
+                keys.push((space, key));
+                Amount::of_key(key, image.len(), meta.expiry_ms != 0)
+            }
+            Operation::Part(part) => {
+                image_len += part.len();
+                Amount::default()
+            }
+            Operation::PutLarge { space, key, meta } => {
+                keys.push((space, key));
+                Amount::of_key(key, std::mem::take(&mut image_len), meta.expiry_ms != 0)
+            }
+            Operation::Page((_, page)) => Amount::of_bytes(page.len() as u64, false),
+            Operation::Change { meta, delta, ref pages, .. } => {
+                let paged: usize = pages.iter().map(|(_, page)| page.len()).sum();
+                Amount::of_bytes((delta.len() + paged) as u64, meta.expiry_ms != 0)
+            }
+            _ => Amount::default(),
+        });
+        let data: Amount = amounts.sum();
+        Ok(Demand {
+            data,
+            evictable_bytes: data.bytes,
+            search_bytes: server.search().growth_for(&keys)?,
+        })
+    }
+
     /// Returns the keys that have to be sent whole.
     pub(super) fn apply(&mut self, server: &Server, data: &[u8]) -> Result<Vec<u8>, CopyError> {
         // No key may arrive once the move has ended, and its trim has begun.
@@ -185,6 +217,7 @@ impl Import {
         let mut rest = &bytes[..];
         let operations: Vec<_> = std::iter::from_fn(|| Operation::take(&mut rest)).collect();
         self.check_slots(server, &operations)?;
+        admit(server, self.progress.id.number, self.demand(server, &operations)?)?;
         let (mut done, mut rejected) = (0, Vec::new());
         while done < operations.len() {
             let end = operations.len().min(done + STEP_OPERATIONS);
@@ -240,6 +273,8 @@ impl Import {
             Operation::Page(_) => {
                 let pages = leading_pages(operations);
                 access.import_pages(self.pages.as_ref().ok_or(OUT_OF_ORDER)?, &pages)?;
+                let bytes = pages.iter().map(|(_, page)| page.len() as u64).sum();
+                server.groups().arriving_page_bytes.fetch_add(bytes, Relaxed);
                 return Ok(pages.len());
             }
             Operation::Part(part) => self.image.extend_from_slice(part),
@@ -249,6 +284,7 @@ impl Import {
                 let version = version.inspect_err(|_| self.image = image)?;
                 self.versions.insert((space, key.bytes.into()), version.unwrap_or(u64::MAX));
                 self.pages = None;
+                server.groups().arriving_page_bytes.store(0, Relaxed);
             }
             Operation::Change { space, key, meta, delta, family, ref pages } => {
                 let (key, name): (_, Name) = (key_of(access, space, key)?, (space, key.into()));
@@ -312,6 +348,7 @@ impl Import {
         if !self.tail.is_empty() || !self.outdated.is_empty() {
             return Err("the last batch is incomplete".to_owned().into());
         }
+        admit(server, self.progress.id.number, Demand::default())?;
         let position = server.engine().feed_position(0, true);
         let position = position.map_err(|error| format!("cannot read the log: {error}"))?;
         let cursor = Signer::of(server.engine()).sign(&position, false);
@@ -324,12 +361,6 @@ impl Import {
 }
 
 const OUT_OF_ORDER: Fault = Fault::error("ERR the pages of a value have arrived out of order");
-
-/// After a handover, such a group would refuse the writes that the source still takes.
-fn is_above_maxmemory(server: &Server) -> bool {
-    let eviction = server.config().eviction();
-    !eviction.has_policy() && eviction.needs_eviction(&server.engine().enter(0))
-}
 
 fn leading_pages<'a>(operations: &[Operation<'a>]) -> Vec<NumberedPage<'a>> {
     let mut bytes = 0;

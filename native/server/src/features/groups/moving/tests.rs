@@ -1,5 +1,8 @@
 //! The data of a move, between two stores that route no commands.
 
+mod capacity;
+mod sizes;
+
 use std::sync::Arc;
 
 use fastrand::Rng;
@@ -12,7 +15,7 @@ use super::*;
 use crate::base::options::ServerOptions;
 use crate::features::groups::map::take_over_group;
 use crate::features::groups::record::{group_record, lead_group};
-use crate::features::groups::survey::{Precision, measure_slots};
+use crate::features::groups::survey::measure_slots;
 use crate::features::groups::trim::trim_group;
 use crate::node::catalog::Items;
 use crate::node::gate::Gate;
@@ -445,7 +448,7 @@ fn a_move_waits_for_a_target_that_has_reached_maxmemory_and_evicts_nothing() {
     let mut pair = with_keys();
     copy_some(&mut pair);
     pair.stores[1].write("CONFIG SET maxmemory 1");
-    while !pair.moves[0].progress().0.contains("it has reached maxmemory") {
+    while !pair.moves[0].progress().0.contains("more than maxmemory") {
         assert!(!pair.record(0).outgoing.expect("a move").is_handed_over());
         pair.step(0);
     }
@@ -464,7 +467,7 @@ fn a_clock_that_jumps_ahead_makes_neither_the_plan_nor_the_copy_expire_keys() {
     let expiry_ms = SystemClock.now_ms() + 1;
     wait_until!(SystemClock.now_ms() > expiry_ms);
     clock.step(HOUR_MS as i64);
-    measure_slots(&pair.stores[0].server, 1, Precision::EachSlot).expect("readable");
+    measure_slots(&pair.stores[0].server).expect("readable");
     pair.begin(0);
     pair.finish(0, |_| {});
     assert_eq!(pair.stores[1].server.engine().enter(0).len(0), 1);

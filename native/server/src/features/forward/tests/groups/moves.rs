@@ -219,7 +219,7 @@ fn slot_stats_has_the_keys_bytes_and_commands_of_the_own_slots() {
     let mut ask = |line| cluster.run(&mut world, &format!("CLUSTER SLOT-STATS {line}"));
     assert_eq!(
         ask("ORDERBY key-count LIMIT 1"),
-        "[[3300 [key-count 2 memory-bytes 103 commands 2]]]"
+        "[[3300 [key-count 2 memory-bytes 122 commands 2]]]"
     );
     assert_eq!(
         ask("ORDERBY commands DESC LIMIT 1"),
