@@ -1,9 +1,10 @@
-"""Compares a move of slots with Valkey's, and with a split. `scripts/bench moves` runs it."""
+"""Compares a move of slots with Valkey's, and with a split of 0.3.0: `scripts/bench moves`."""
 
 import argparse
 import json
 import os
 import random
+import shutil
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -27,6 +28,7 @@ FIRST, LAST = SLOTS // 2, SLOTS - 1
 # Its slot is 15495.
 MOVING_KEY = "{a}probe"
 VALUE_BYTES = 1000
+COLD_VALUE_BYTES = (1000, 20_000, 1_000_000)
 BATCH = 500
 POLL_S = 0.005
 
@@ -34,9 +36,10 @@ POLL_S = 0.005
 class Ferric:
     """Groups of one node. The nodes after the first wait to be added."""
 
-    def __init__(self, options, name, count, **settings):
+    def __init__(self, options, name, count, server=None, **settings):
         directories = [f"{options.directory}/{name}{number}" for number in range(count)]
-        self.nodes = form_cluster([Server(options.server, it, **settings) for it in directories])
+        server = server or options.server
+        self.nodes = form_cluster([Server(server, it, **settings) for it in directories])
         for node in self.nodes:
             listed = dict.fromkeys(map(listing, (self.nodes[0], node)))
             node.configure(cluster_nodes=",".join(listed))
@@ -105,11 +108,12 @@ def keys_in(slots, count):
     return [key for key, _ in zip(filter(lambda it: slot_of(it) in slots, names), range(count))]
 
 
-def fill(client, keys):
+def fill(client, keys, value_bytes=VALUE_BYTES):
     values = random.Random(1)
-    for first in range(0, len(keys), BATCH):
-        batch = keys[first : first + BATCH]
-        client.pipeline([("SET", key, values.randbytes(VALUE_BYTES)) for key in batch])
+    step = max(BATCH * VALUE_BYTES // value_bytes, 1)
+    for first in range(0, len(keys), step):
+        batch = keys[first : first + step]
+        client.pipeline([("SET", key, values.randbytes(value_bytes)) for key in batch])
 
 
 def measure(cluster, action, mebibytes):
@@ -187,7 +191,6 @@ def small_keys(options, keys):
 
 
 def split_and_rebalance(options, keys):
-    """A split copies files, so it gets a store that has no garbage from earlier moves."""
     ours = Ferric(options, "split", 3)
     fill(ours.client, keys)
     split = ("split", listing(ours.nodes[1]))
@@ -220,6 +223,48 @@ def large_value(options):
         node.kill()
 
 
+def restart_cold(cluster: Ferric) -> None:
+    """Afterwards neither the first node nor the system has its values in memory."""
+    node = cluster.nodes[0]
+    node.stop()
+    for directory, _, names in os.walk(node.directory):
+        for path in filter(os.path.isfile, (f"{directory}/{name}" for name in names)):
+            with open(path, "rb") as file:
+                os.fsync(file.fileno())
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    cluster.client = node.launch().connect()
+    wait_until("it leads", lambda: cluster.client("DBSIZE"))
+
+
+def cold_split(options: argparse.Namespace, server: str, value_bytes: int) -> tuple[float, float]:
+    """All keys are in the moving slots, so that both releases copy the same data."""
+    cluster = Ferric(options, "cold", 2, server, max_memory=f"{options.budget}mb")
+    keys = keys_in(range(FIRST, SLOTS), options.mebibytes * MEBIBYTE // value_bytes)
+    fill(cluster.client, keys, value_bytes)
+    restart_cold(cluster)
+    split = ("split", listing(cluster.nodes[1]), "--trim-rate", 0)
+    result = measure(cluster, lambda: cluster.hand_over(*split), options.mebibytes)
+    if cluster.client("DBSIZE") != len(keys):
+        raise SystemExit("the split has lost keys")
+    for node in cluster.nodes:
+        node.kill()
+        shutil.rmtree(node.directory)
+    return result
+
+
+def cold_values(options: argparse.Namespace) -> None:
+    for value_bytes in COLD_VALUE_BYTES:
+        servers = (options.server, options.cold_against)
+        pairs = [
+            [cold_split(options, server, value_bytes) for server in servers]
+            for _ in range(options.runs)
+        ]
+        names = (f"A split with cold values of {value_bytes} bytes", "The same in 0.3.0")
+        for name, runs in zip(names, zip(*pairs)):
+            report(name, runs)
+        print(f"| Ratio of their rates | {spread([a[0] / b[0] for a, b in pairs])} | 0.8 |")
+
+
 def main():
     parser = argparse.ArgumentParser()
     for name in ("--server", "--valkey", "--directory"):
@@ -227,9 +272,14 @@ def main():
     parser.add_argument("--runs", type=int, default=4)
     parser.add_argument("--mebibytes", type=int, default=200)
     parser.add_argument("--budget", type=int, default=32)
+    parser.add_argument("--cold-against")
     options = parser.parse_args()
-    print(f"{options.mebibytes} MiB in values of {VALUE_BYTES} bytes, {options.runs} paired runs.\n")
+    values = "cold values" if options.cold_against else f"values of {VALUE_BYTES} bytes"
+    print(f"{options.mebibytes} MiB in {values}, {options.runs} paired runs.\n")
     print("| Measurement | Result | Target |\n|---|--:|--:|")
+    if options.cold_against:
+        cold_values(options)
+        return
     keys = keys_in(range(FIRST, SLOTS), options.mebibytes * MEBIBYTE // VALUE_BYTES)
     small_keys(options, keys)
     split_and_rebalance(options, keys)

@@ -124,7 +124,7 @@ defmodule FerricStore.Cluster do
 
     * `:slots` - the slots to move, such as `"8192-16383"`. Default: about half of the data of this
       node's group
-    * `:trim_rate` - how many moved keys each group deletes per second, or 0 for no limit. Default:
+    * `:trim_rate` - how many moved keys the old group deletes per second, or 0 for no limit. Default:
       50,000. For a split that has begun, it changes the rate
     * `:confirm` - a function that is called after the plan has been reported, and returns whether
       to carry it out. With it, a first split needs `strict/2` to be on
@@ -172,7 +172,7 @@ defmodule FerricStore.Cluster do
   @spec await_moves(keyword()) :: outcome()
   defdelegate await_moves(options \\ []), to: FerricStore.Cluster.Move, as: :await
 
-  @doc "Gives up a move that has not handed over its slots yet."
+  @doc "Gives up a move that has not handed over its slots yet, even if its source is down."
   @spec abort_move(keyword()) :: outcome()
   defdelegate abort_move(options \\ []), to: FerricStore.Cluster.Move, as: :abort
 

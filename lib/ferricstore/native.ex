@@ -146,15 +146,13 @@ defmodule FerricStore.Native do
           {:ok, {:measuring, non_neg_integer()} | {:sides, map(), map()}} | {:error, String.t()}
   defnif group_plan(node, split)
 
-  @doc "Whether these responses of its nodes suffice for the next step of the split with this ID."
-  @spec group_round_ends(cluster_node(), pos_integer(), [atom() | tuple()]) ::
-          {:ok, boolean()} | {:error, String.t()}
-  defnif group_round_ends(node, id, responses)
+  @doc "The contents of the first store of the group that the split with this ID adds."
+  @spec group_seed(cluster_node(), pos_integer()) :: {:ok, binary()} | {:error, String.t()}
+  defnif group_seed(node, id)
 
-  @doc "That step, a measure of the work done, and the pause if the step does not succeed."
-  @spec group_next_step(cluster_node(), pos_integer(), [atom() | tuple()]) ::
-          {:ok, map()} | {:error, String.t()}
-  defnif group_next_step(node, id, responses)
+  @doc "Whether this node's store is the owner of its archive."
+  @spec group_owns_archive(cluster_node()) :: {:ok, boolean()} | {:error, String.t()}
+  defnif group_owns_archive(node)
 
   @doc "The free bytes on the disk of the node's data directory."
   @spec group_free_space(cluster_node()) :: {:ok, non_neg_integer()} | {:error, String.t()}
@@ -205,13 +203,18 @@ defmodule FerricStore.Native do
   defnif group_reserve(node, origin)
 
   @doc "On a node without a cluster: forms one of the named nodes, with that store."
-  @spec group_found(cluster_node(), [String.t()], binary()) :: {:ok, :ok} | {:error, String.t()}
-  defnif group_found(node, names, contents)
+  @spec group_found(cluster_node(), [{String.t(), String.t() | nil}], binary()) ::
+          {:ok, :ok} | {:error, String.t()}
+  defnif group_found(node, nodes, contents)
 
   @doc "Takes a step of this leader's move, given the reply to its last request."
   @spec move_step(cluster_node(), {:ok, binary()} | {:error, String.t()}) ::
           {:wait, non_neg_integer()} | {:send, non_neg_integer(), binary(), pos_integer()}
   defnif move_step(node, reply)
+
+  @doc "Reads the next batch while a request is under way. The next step reports any failure."
+  @spec move_prepare(cluster_node()) :: {:ok, :ok} | {:error, String.t()}
+  defnif move_prepare(node)
 
   @doc "The reply to a request of another group's `move_step/2`."
   @spec move_answer(cluster_node(), binary()) :: {:ok, binary()} | {:error, String.t()}

@@ -108,7 +108,13 @@ defmodule FerricStore.ClusterGroupsTest do
 
     assert {{:error, reason}, _output} = cluster(empty, ["meet", second])
     assert reason =~ "add --force"
-    assert {:ok, _output} = cluster(empty, ["meet", second, "--force"])
+    assert {:ok, output} = cluster(empty, ["meet", second, "--force"])
+
+    for text <- [reason, output] do
+      assert text =~ "that it lacks in the slots 0-8191 are lost"
+      assert text =~ "deletes those in the slots 8192-16383"
+    end
+
     assert call(empty, FerricStore.Cluster, :status, []).problem == nil
     wait_until(fn -> command(new, ~w(MGET a b)) == ["kept", nil] end)
     assert :ok = command(empty, ~w(SET b new))
@@ -205,6 +211,70 @@ defmodule FerricStore.ClusterGroupsTest do
     assert {:ok, output} = cluster(old, ~w(split --trim-rate 0))
     assert output =~ "the trim's rate is now unlimited"
     assert Enum.sum(for it <- call(old, FerricStore.Cluster, :groups, []), do: it.keys) == 5_000
+  end
+
+  # At one byte a second, a move of these keys stops after its first batch.
+  defp fill(node) do
+    value = String.duplicate("x", 1000)
+    assert :ok = call(node, FerricStore, :mset, [for(n <- 1..200, do: {"key:#{n}", value})])
+  end
+
+  defp change(node, change),
+    do:
+      assert(
+        {:ok, _record} = call(node, FerricStore.Cluster.Groups, :answer, [{:change, change}])
+      )
+
+  defp await_incoming(node) do
+    wait_until(fn ->
+      match?({:ok, %{incoming: {0, _}}}, call(node, FerricStore.Cluster.Groups, :record, []))
+    end)
+  end
+
+  test "a split goes on by itself, needs no new node to serve, and frees its ID if aborted",
+       nodes do
+    %{old: old, first: first, second: second, directory: directory} = nodes
+    fill(old)
+    :peer.stop(nodes.new)
+    {:ok, members} = call(old, FerricStore.Cluster.Split, :parse_nodes, [[second]])
+    split = %{id: 7, slots: "8192-16383", nodes: members, trim_rate: 0, phase: :copying, bytes: 0}
+    change(old, {:plan, split})
+    change(old, {:move_rate, 1})
+    new = start_node(directory, "b@127.0.0.1", [first, second])
+    await_incoming(new)
+    :peer.stop(new)
+    assert command(old, ["DBSIZE"]) == 200
+
+    assert {:ok, output} = cluster(old, ~w(split --abort))
+    assert output =~ "the split is aborted; stop b@127.0.0.1"
+    assert [%{id: 0, strict: false}] = call(old, FerricStore.Cluster, :groups, [])
+    File.rm_rf!(Path.join(directory, "b@127.0.0.1"))
+    start_node(directory, "b@127.0.0.1", [first, second])
+    assert {:ok, output} = cluster(old, ["split", second, "--slots", "8192-16383", "--yes"])
+    assert output =~ "group 8192 serves"
+    assert command(old, ["DBSIZE"]) == 200
+  end
+
+  test "a move whose source is down can be aborted, and stays so when that returns", nodes do
+    %{old: old, new: new, first: first, second: second, directory: directory} = nodes
+    fill(old)
+    assert {:ok, _output} = cluster(old, ["add-group", second, "--yes"])
+
+    change(
+      old,
+      {:move, %{id: 7, slots: "8192-16383", target: 1, rate: 1, bytes: 0, handed_over: false}}
+    )
+
+    await_incoming(new)
+    :peer.stop(old)
+    assert {:ok, output} = cluster(new, ~w(move --abort))
+    assert output =~ "group 0 does not answer, so group 1 gives up the move"
+
+    old = start_serving(directory, first)
+
+    wait_until(fn ->
+      match?([%{keys: 200, move: nil}, %{keys: 0}], call(old, FerricStore.Cluster, :groups, []))
+    end)
   end
 
   test "an empty store can replace a later group too", nodes do

@@ -12,6 +12,7 @@ import clusters
 import groups
 import releases
 import single
+import splits
 from servers import Upgrade, port_mapper
 
 ALL = tuple(releases.BUILD_NAMES)
@@ -31,6 +32,7 @@ SCENES: dict[str, tuple[Callable[[Upgrade], None], tuple[str, ...]]] = {
     "version-1": (clusters.version_1, ("1eb4713",)),
     "version-1-backup": (clusters.backup_of_version_1, ("1eb4713",)),
     "groups": (groups.rolling, WITH_GROUPS),
+    "mid-split": (splits.unfinished, WITH_GROUPS),
 }
 
 

@@ -5,7 +5,7 @@ defmodule FerricStore.Cluster.Groups do
   """
 
   alias FerricStore.{Cluster, Native, Store}
-  alias FerricStore.Cluster.{Membership, NewGroup, Peers, Report, SplitPlan, Splitter}
+  alias FerricStore.Cluster.{EarlierSplit, Membership, NewGroup, Peers, SplitPlan}
 
   @typedoc "What a request needs of a group. It may be one that no map has yet."
   @type contact :: %{
@@ -236,7 +236,9 @@ defmodule FerricStore.Cluster.Groups do
       }
 
       {step, mark} =
-        if record.outgoing, do: Native.move_progress(Cluster.node()), else: Splitter.progress()
+        if record.outgoing,
+          do: Native.move_progress(Cluster.node()),
+          else: EarlierSplit.progress(record)
 
       status = Cluster.status()
       {:ok, settings} = answer(:settings)
@@ -256,10 +258,7 @@ defmodule FerricStore.Cluster.Groups do
     end
   end
 
-  def answer(:progress) do
-    status = Report.local()
-    {:ok, Map.put(status, :record, if(status.standing == :leader, do: record()))}
-  end
+  def answer(:progress), do: EarlierSplit.node_state()
 
   # Those that are not replicated, and that all groups must share.
   def answer(:settings) do
@@ -292,7 +291,14 @@ defmodule FerricStore.Cluster.Groups do
   def answer({:plan, split}), do: SplitPlan.make(split)
   def answer({:move, request}), do: Native.move_answer(Cluster.node(), request)
   def answer({:check_new_nodes, nodes}), do: NewGroup.check(nodes)
-  def answer({:found, names, contents}), do: Native.group_found(Cluster.node(), names, contents)
+
+  def answer({:found, names, contents}),
+    do: answer({:found_at, Enum.map(names, &{&1, nil}), contents})
+
+  def answer({:found_at, nodes, contents}),
+    do: Native.group_found(Cluster.node(), nodes, contents)
+
+  def answer(:splits_by_move), do: {:ok, true}
 
   def answer({:reserve, origin}),
     do:
@@ -316,6 +322,7 @@ defmodule FerricStore.Cluster.Groups do
 
   # Not a `:change`, which release 0.2.0 would leave unanswered.
   def answer({:trim_rate, rate}), do: answer({:change, {:trim_rate, rate}})
+  def answer({:abandon_move, source}), do: answer({:change, {:abandon_move, source}})
 
   # The map comes first, so that the new group never takes itself for the only one.
   def answer({:activate, id, owns_archive?, map}) do

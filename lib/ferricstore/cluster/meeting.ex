@@ -7,7 +7,7 @@ defmodule FerricStore.Cluster.Meeting do
   """
 
   alias FerricStore.{Cluster, Native}
-  alias FerricStore.Cluster.{Groups, Membership, Peers}
+  alias FerricStore.Cluster.{Groups, Membership, Move, Peers, Takeover}
 
   @doc "See `FerricStore.Cluster.meet/2`."
   @spec meet(String.t(), keyword()) :: Cluster.outcome()
@@ -18,7 +18,9 @@ defmodule FerricStore.Cluster.Meeting do
       Membership.repeat(options, fn ->
         with {:ok, map} <- ask(peer, {:exchange, ""}),
              {:ok, id} <- Peers.call_leader({:groups, {:to_replace, map}}),
-             :ok <- exchange(peer, id, force?) do
+             {:ok, {_tag, theirs}} <- ask(peer, :view),
+             {:ok, losses} <- Takeover.losses(id, theirs),
+             :ok <- peer |> exchange(id, force?) |> report(losses, force?, options) do
           groups = Groups.list()
           known = groups |> Enum.map(& &1.slot_count) |> Enum.sum()
           {:done, "this node knows #{length(groups)} groups, with #{known} of 16384 slots"}
@@ -27,8 +29,16 @@ defmodule FerricStore.Cluster.Meeting do
     end
   end
 
+  defp report(:ok, losses, true = _force?, options),
+    do: Enum.each(losses, &Move.print(options, "WARNING: #{&1}"))
+
+  defp report({:needs_force, reason}, losses, _force?, _options),
+    do: {:error, Enum.join([reason | losses], "\nwith --force, ")}
+
+  defp report(outcome, _losses, _force?, _options), do: outcome
+
   @doc "Exchanges maps with another node, unless the two disagree on which nodes form a group."
-  @spec exchange(Peers.peer()) :: :ok | {:error | :not_yet, String.t()}
+  @spec exchange(Peers.peer()) :: :ok | {:error | :not_yet | :needs_force, String.t()}
   def exchange(peer) do
     case Enum.find(Groups.list(), &Groups.own?/1) do
       nil -> {:not_yet, "this node's group has no slots"}
@@ -81,9 +91,14 @@ defmodule FerricStore.Cluster.Meeting do
     known = "group #{group.id} is #{names(group)}"
 
     cond do
-      running? -> {:error, "#{known}, which is still running; this node has a copy of it"}
-      force? -> :ok
-      true -> {:error, "#{known}, which does not answer; to replace it for good, add --force"}
+      running? ->
+        {:error, "#{known}, which is still running; this node has a copy of it"}
+
+      force? ->
+        :ok
+
+      true ->
+        {:needs_force, "#{known}, which does not answer; to replace it for good, add --force"}
     end
   end
 

@@ -150,7 +150,7 @@ defmodule FerricStore.Cluster.Move do
   @spec await(keyword()) :: Cluster.outcome()
   def await(options) do
     with :ok <- check_rate(options[:rate]),
-         {:ok, moves} <- repeat(options, fn -> {:value, elem(running(), 0)} end),
+         {:ok, moves} <- repeat(options, fn -> {:value, running(Groups.call_all(:describe))} end),
          :ok <- each(moves, &change_rate(&1, options)),
          :ok <- each(moves, fn {source, move} -> follow(source, move, options) end),
          :ok <- await_idle(Enum.map(Groups.list(), & &1.id), options),
@@ -177,7 +177,7 @@ defmodule FerricStore.Cluster.Move do
   @spec abort(keyword()) :: Cluster.outcome()
   def abort(options) do
     with {:ok, {source, move}} <- repeat(options, &find_move/0),
-         {:ok, _record} <- ask(source, {:change, :abort_move}, options) do
+         {:ok, _record} <- give_up(source, move, options) do
       print(
         options,
         "the move is aborted; group #{source} keeps the slots #{move.slots}, and group " <>
@@ -186,25 +186,51 @@ defmodule FerricStore.Cluster.Move do
     end
   end
 
+  defp give_up(source, %{orphaned: true} = move, options) do
+    print(options, "group #{source} does not answer, so group #{move.target} gives up the move")
+    ask(move.target, {:abandon_move, source}, options)
+  end
+
+  defp give_up(source, _move, options), do: ask(source, {:change, :abort_move}, options)
+
   defp find_move do
-    {moves, failures} = running()
+    answers = Groups.call_all(:describe)
+    moves = running(answers) ++ orphaned(answers)
+
+    failures =
+      for {group, {failure, why}} when failure != :ok <- answers, do: "group #{group.id}: #{why}"
+
     own = for group <- Groups.list(), Groups.own?(group), do: group.id
 
     case {Enum.filter(moves, fn {source, move} -> source in own or move.target in own end), moves} do
-      {[found], _moves} -> {:value, found}
-      {_own, [found]} -> {:value, found}
-      {_own, []} when failures == [] -> {:error, "no move is in progress"}
-      {_own, []} -> {:not_yet, hd(failures)}
-      _several -> {:error, "several moves are in progress; run this on a node of one's source"}
+      {[found], _moves} ->
+        {:value, found}
+
+      {_own, [found]} ->
+        {:value, found}
+
+      {_own, []} when failures == [] ->
+        {:error, "no move is in progress"}
+
+      {_own, []} ->
+        {:not_yet, hd(failures)}
+
+      _several ->
+        {:error, "several moves are in progress; run this on a node that is in only one"}
     end
   end
 
-  # The moves with their sources, and why some groups have not answered.
-  defp running do
-    answers = Groups.call_all(:describe)
+  # The moves with their sources.
+  defp running(answers),
+    do: for({group, {:ok, %{record: %{outgoing: %{} = move}}}} <- answers, do: {group.id, move})
 
-    {for({group, {:ok, %{record: %{outgoing: %{} = move}}}} <- answers, do: {group.id, move}),
-     for({group, {failure, why}} when failure != :ok <- answers, do: "group #{group.id}: #{why}")}
+  # The same for those whose sources do not answer, as their targets know them.
+  defp orphaned(answers) do
+    answering = for {group, {:ok, _leader}} <- answers, do: group.id
+
+    for {group, {:ok, %{record: %{incoming: {source, slots}}}}} <- answers,
+        source not in answering,
+        do: {source, %{target: group.id, slots: slots, orphaned: true}}
   end
 
   defp each(items, step), do: items |> Stream.map(step) |> Enum.find(:ok, &(&1 != :ok))

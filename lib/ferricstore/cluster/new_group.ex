@@ -1,9 +1,11 @@
 defmodule FerricStore.Cluster.NewGroup do
   @moduledoc """
   Adds a group without slots. Group 0 reserves its ID and describes its first store, from which the
-  new nodes form a cluster as they would from a backup. The groups then exchange their maps.
+  new nodes form a cluster as they would from a backup. The groups then exchange their maps. The
+  group of a split gets its ID and its first store from the group that is split.
   """
 
+  require Logger
   alias FerricStore.{Cluster, Native}
   alias FerricStore.Cluster.{Groups, Move, MovePlan, Peers, Split, SplitPlan}
 
@@ -39,10 +41,65 @@ defmodule FerricStore.Cluster.NewGroup do
          :ok <- confirm(nodes, first.record, warnings, options),
          origin = :rand.uniform(Bitwise.bsl(1, 62)),
          {:ok, {_id, contents}} <- Move.ask(0, {:reserve, origin}, options) do
-      case Peers.call(peer(node), {:groups, {:found, names(nodes), contents}}) do
-        {:ok, {:ok, :ok}} -> :ok
-        {:ok, {_failure, reason}} -> {:error, "#{elem(node, 0)}: #{reason}"}
-        {:error, reason} -> {:error, "cannot reach #{elem(node, 0)}: #{reason}; run this again"}
+      with {:not_yet, reason} <- send_store(node, {:found, names(nodes), contents}),
+           do: {:error, "#{reason}; run this again"}
+    end
+  end
+
+  defp send_store({name, _address} = node, request) do
+    case Peers.call(peer(node), {:groups, request}) do
+      {:ok, {:ok, :ok}} -> :ok
+      {:ok, {_failure, reason}} -> {:error, "#{name}: #{reason}"}
+      {:error, reason} -> {:not_yet, "cannot reach #{name}: #{reason}"}
+    end
+  end
+
+  @doc """
+  On the leader of a group that is being split: takes the next step of adding the new group, and
+  returns that once all of its nodes have joined. It needs no state, so any later leader continues.
+  """
+  @spec add_for(map()) :: {:ok, Groups.contact()} | {:error | :not_yet, String.t()}
+  def add_for(%{nodes: nodes} = split) do
+    answers = Enum.zip(names(nodes), Peers.call_all(Enum.map(nodes, &peer/1), :status))
+
+    joined =
+      for {_name, {:ok, %{cluster: cluster} = status}} when cluster != nil <- answers, do: status
+
+    failures = for {name, {:error, reason}} <- answers, do: "cannot reach #{name}: #{reason}"
+
+    case {joined, failures} do
+      {[status | _others], _failures} ->
+        case names(nodes) -- Enum.map(status.members, & &1.name) do
+          [name | _others] when split.phase == :copying ->
+            {:error, "#{status.name} belongs to a cluster without #{name}; abort the split"}
+
+          _none ->
+            check_started(as_group(nodes, status), split)
+        end
+
+      {[], [failure | _others]} ->
+        {:not_yet, failure}
+
+      {[], []} ->
+        with {:ok, contents} <- Native.group_seed(Cluster.node(), split.id),
+             :ok <- send_store(hd(nodes), {:found_at, nodes, contents}) do
+          Logger.notice("splitting off the slots #{split.slots}: the new group has its store")
+          {:not_yet, "it is starting"}
+        end
+    end
+  end
+
+  defp check_started(group, split) do
+    with {:ok, leader} <- Groups.call(group, :describe) do
+      cond do
+        leader.record[:origin] != split.id ->
+          {:error, "#{leader.leader} belongs to another cluster or split; abort this one"}
+
+        leader.learners != [] and split.phase == :copying ->
+          {:not_yet, "#{Enum.join(leader.learners, ", ")} must join it first"}
+
+        true ->
+          {:ok, %{group | leader: leader.leader}}
       end
     end
   end

@@ -1,11 +1,11 @@
 defmodule FerricStore.Cluster.Split do
   @moduledoc """
   The operator's side of a split: strict mode, confirming the plan, progress, and aborting it.
-  `FerricStore.Cluster.Splitter` does the work, whether or not anybody waits for it.
+  `FerricStore.Cluster.Mover` adds the group and moves the slots, whether or not anybody waits.
   """
 
   alias FerricStore.{Cluster, Native}
-  alias FerricStore.Cluster.{Groups, Membership, Peers, SplitPlan}
+  alias FerricStore.Cluster.{Groups, Membership, Peers, Rebalance, SplitPlan}
 
   # Keys per second.
   @trim_rate 50_000
@@ -83,7 +83,7 @@ defmodule FerricStore.Cluster.Split do
         %{begun: begun} ->
           resume(begun, rate, options)
 
-        %{record: record, split: planned} ->
+        %{record: record, split: %{bytes: _} = planned} ->
           lines =
             SplitPlan.describe(plan) ++ if(record.slots == "0-16383", do: violations(), else: [])
 
@@ -92,6 +92,10 @@ defmodule FerricStore.Cluster.Split do
           with :ok <- confirm(plan, confirm),
                {:ok, _record} <- ask(group, {:change, {:plan, planned}}, options),
                do: follow(planned, options)
+
+        %{leader: name} ->
+          {:error,
+           "the leader #{name} runs an older version; upgrade it, or use `cluster add-group`"}
       end
     end
   end
@@ -117,25 +121,13 @@ defmodule FerricStore.Cluster.Split do
     busy = for {group, record} <- records, record.split || record.trim, do: group
     changes = for group <- busy, do: {group, Groups.call(group, {:trim_rate, rate})}
 
-    # From the pause on, a new group has its own record, and takes a rate only with its slots.
-    starting? =
-      Enum.any?(records, fn {_group, record} -> record.inherited end) or
-        Enum.any?(changes, &awaits_group?(&1, records))
-
     case Enum.find(changes ++ answers, &(not match?({_group, {:ok, _answer}}, &1))) do
-      _any when starting? -> {:not_yet, "waiting for the new group to take its slots"}
       {group, {failure, reason}} -> {failure, "group #{group.id}: #{reason}"}
       nil when busy == [] -> {:done, "no trim is running, so its rate has no effect"}
       nil when rate == 0 -> {:done, "the trim's rate is now unlimited"}
       nil -> {:done, "the trim's rate is now #{rate} keys a second"}
     end
   end
-
-  defp awaits_group?({_group, {:ok, %{split: %{phase: phase} = split}}}, records)
-       when phase in [:frozen, :handed_over],
-       do: not Enum.any?(records, fn {group, _record} -> group.id == new_id(split) end)
-
-  defp awaits_group?(_change, _records), do: false
 
   defp new_id(split), do: split.slots |> Integer.parse() |> elem(0)
 
@@ -233,7 +225,7 @@ defmodule FerricStore.Cluster.Split do
       Enum.any?(epochs, fn {known, actual} -> known < actual end) ->
         {:not_yet, "waiting for the map of groups"}
 
-      Enum.any?(answers, fn {group, _answer} -> group.id == first end) ->
+      Enum.any?(answers, fn {group, _answer} -> group.id == first and group.slot_count > 0 end) ->
         {:done, "group #{first} serves the slots #{split.slots}"}
 
       true ->
@@ -245,26 +237,36 @@ defmodule FerricStore.Cluster.Split do
   @spec abort(keyword()) :: Cluster.outcome()
   def abort(options) do
     with {:ok, {group, split}} <- Membership.repeat(options, &find_split/0),
-         {:ok, _record} <- ask(group, {:change, :abort}, options) do
-      # In a restored backup, the split's nodes may be a live group of the original cluster.
-      copies =
-        for {name, _address} <- split.nodes, List.keymember?(group.members, name, 0), do: name
+         {:ok, _record} <- ask(group, {:change, :abort}, options),
+         {:ok, :ended} <- Membership.repeat(options, fn -> await_end(group) end),
+         :ok <- remove_new_group(split, options) do
+      names = Enum.map_join(split.nodes, ", ", &elem(&1, 0))
+      print(options, "the split is aborted; stop #{names}, and empty their data directories")
+      :ok
+    end
+  end
 
-      advice =
-        if copies != [], do: "; stop #{Enum.join(copies, ", ")}, and empty their data directories"
+  defp await_end(group) do
+    case Groups.call(group, :describe) do
+      {:ok, %{record: %{split: nil}}} ->
+        with {:ok, map} <- Groups.call(group, {:exchange, ""}),
+             {:ok, _merged} <- Native.group_exchange(Cluster.node(), map),
+             do: {:value, :ended}
 
-      Membership.repeat(options, fn ->
-        case Groups.call(group, :describe) do
-          {:ok, %{record: %{split: nil}}} ->
-            {:done, "the split is aborted#{advice}"}
+      {:ok, leader} ->
+        {:progress, leader.step, leader.mark}
 
-          {:ok, leader} ->
-            {:progress, leader.step, leader.mark}
+      failure ->
+        failure
+    end
+  end
 
-          failure ->
-            failure
-        end
-      end)
+  # It has become part of the cluster if the abort came between its last batch and the handover.
+  defp remove_new_group(split, options) do
+    with %{} = group <-
+           Enum.find(Groups.list(), :ok, &(&1.id == new_id(split) and &1.slot_count == 0)) do
+      down? = not match?({:ok, _leader}, Groups.call(group, :describe))
+      Rebalance.remove_group(group.id, [force: down?] ++ options)
     end
   end
 

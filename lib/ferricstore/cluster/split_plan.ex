@@ -3,8 +3,8 @@ defmodule FerricStore.Cluster.SplitPlan do
   Checks a split on the leader of its group before it begins, and describes it to the operator.
   """
 
-  alias FerricStore.{Cluster, Embedded, Native, Store}
-  alias FerricStore.Cluster.{ClockSkew, Groups, Peers}
+  alias FerricStore.{Cluster, Embedded, Native}
+  alias FerricStore.Cluster.{ClockSkew, Groups, MovePlan, Peers}
 
   # As in native/cluster/src/configuration.rs.
   @max_nodes 15
@@ -25,17 +25,19 @@ defmodule FerricStore.Cluster.SplitPlan do
       if record.split && Enum.sort(record.split.nodes) == Enum.sort(split.nodes) &&
            record.split.phase != :aborting,
          do: {:ok, %{begun: record.split}},
-         else: make(split, parent, Cluster.status())
+         else: make(Map.put(split, :bytes, 0), parent, Cluster.status())
     end
   end
 
   defp make(split, parent, leader) do
-    with :ok <- check_finalized(leader),
+    with {:value, _leaders} <- MovePlan.leaders([parent.record.id]),
          {:ok, kept, moved} <- measure(split),
-         :ok <- check_size(leader, split.nodes),
-         {:ok, warnings} <- check_new_nodes(split.nodes, leader, snapshot_bytes()) do
+         :ok <-
+           check(length(split.nodes) <= @max_nodes, "a group has at most #{@max_nodes} nodes"),
+         {:ok, warnings} <- check_new_nodes(split.nodes, leader, moved.bytes),
+         :ok <- first_failure(split.nodes, &check_release/1) do
       plan = %{
-        split: %{split | slots: moved.slots},
+        split: %{split | slots: moved.slots, bytes: moved.bytes},
         count: moved.slot_count,
         voters: Enum.count(leader.members, & &1.voter),
         sides: {kept, moved},
@@ -68,7 +70,7 @@ defmodule FerricStore.Cluster.SplitPlan do
 
   defp first_failure(items, check), do: items |> Stream.map(check) |> Enum.find(:ok, &(&1 != :ok))
 
-  @doc "Whether a leader's cluster has the version that strict mode and splits need."
+  @doc "Whether a leader's cluster has the version that strict mode needs."
   @spec check_finalized(map()) :: :ok | {:error, String.t()}
   def check_finalized(leader) do
     check(
@@ -77,14 +79,12 @@ defmodule FerricStore.Cluster.SplitPlan do
     )
   end
 
-  defp check_size(%{changing: true}, _nodes),
-    do: {:not_yet, "waiting for the membership change to commit"}
-
-  defp check_size(leader, nodes) do
-    check(
-      length(leader.members) + length(nodes) <= @max_nodes,
-      "a group and its new nodes can be at most #{@max_nodes} together"
-    )
+  defp check_release({name, address}) do
+    case Peers.call(%{name: name, address: address}, {:groups, :splits_by_move}) do
+      {:ok, {:ok, true}} -> :ok
+      {:ok, _unsupported} -> {:error, "#{name} runs an older version"}
+      {:error, reason} -> {:not_yet, "cannot reach #{name}: #{reason}"}
+    end
   end
 
   @doc "Checks that a group of these nodes would not refuse every write to its slots."
@@ -151,11 +151,6 @@ defmodule FerricStore.Cluster.SplitPlan do
     for {peer, {:ok, {:ok, conditions}}} <- answers, do: {peer.name, conditions}
   end
 
-  defp snapshot_bytes do
-    figures = Store.figures(FerricStore) || %{}
-    max((figures[:disk_bytes] || 0) - (figures[:disk_reserve_bytes] || 0), 0)
-  end
-
   @doc "Whether a new node can take a copy of so many bytes, and keeps this group's promises."
   @spec check_conditions({String.t(), conditions()}, conditions(), non_neg_integer()) ::
           :ok | {:error, String.t()}
@@ -168,8 +163,8 @@ defmodule FerricStore.Cluster.SplitPlan do
   def check_conditions({name, %{free_bytes: free}}, _own, bytes) do
     check(
       free == nil or free >= bytes,
-      "#{name} has #{mebibytes(free)} MiB of free disk space, and first receives all " <>
-        "#{mebibytes(bytes)} MiB of this group; free some space or enlarge its disk"
+      "#{name} has #{mebibytes(free)} MiB of free disk space, and would receive " <>
+        "#{mebibytes(bytes)} MiB; free some space or enlarge its disk"
     )
   end
 
@@ -185,7 +180,7 @@ defmodule FerricStore.Cluster.SplitPlan do
         do: "#{before} #{Enum.join(names, ", ")}#{rest}"
   end
 
-  @doc "The lines that show a plan. That of a leader of release 0.2.0 has no sizes."
+  @doc "The lines that show a plan."
   @spec describe(map()) :: [String.t()]
   def describe(%{record: record, split: split} = plan) do
     names = Enum.map_join(split.nodes, ", ", &elem(&1, 0))
@@ -197,25 +192,20 @@ defmodule FerricStore.Cluster.SplitPlan do
     List.flatten([
       "group #{record.id} has the slots #{record.slots}, and #{plan.keys} keys",
       "a new group of #{names} takes #{plan.count} slots: #{split.slots}",
-      describe_sides(plan[:sides], record.id),
-      "each new node first receives all data, about #{mebibytes(plan.disk_bytes)} MiB on disk",
+      describe_sides(plan.sides, record.id),
       "afterwards a transaction, script or multi-key command needs keys of one slot",
       "the change feed is then read per group, and each named consumer continues in both groups",
       Enum.map(
-        (fewer || []) ++ uneven(plan[:sides]) ++ (plan[:warnings] || []),
+        (fewer || []) ++ uneven(plan.sides) ++ plan.warnings,
         &"WARNING: #{&1}"
       )
     ])
   end
 
-  defp describe_sides(nil, _id), do: []
-
   defp describe_sides({kept, moved}, id) do
     "the new group gets about #{moved.keys} keys and #{mebibytes(moved.bytes)} MiB, and group " <>
       "#{id} keeps about #{kept.keys} keys and #{mebibytes(kept.bytes)} MiB in #{kept.slots}"
   end
-
-  defp uneven(nil), do: []
 
   defp uneven({kept, moved}) do
     {larger, total} = {max(kept.bytes, moved.bytes), kept.bytes + moved.bytes}

@@ -5,7 +5,17 @@ defmodule FerricStore.Cluster.Supervisor do
   """
 
   use Supervisor
-  alias FerricStore.Cluster.{ClockSkew, Monitor, Mover, Peers, Reconciler, Splitter, Trimmer}
+
+  alias FerricStore.Cluster.{
+    ClockSkew,
+    EarlierSplit,
+    MapKeeper,
+    Monitor,
+    Mover,
+    Peers,
+    Reconciler,
+    Trimmer
+  }
 
   @doc "Starts them, after `FerricStore.Cluster`. The options are `Reconciler`'s."
   @spec start_link(keyword()) :: Supervisor.on_start()
@@ -14,6 +24,9 @@ defmodule FerricStore.Cluster.Supervisor do
   @impl Supervisor
   def init(options) do
     children = [{Task.Supervisor, name: Peers.Tasks}, Peers, ClockSkew, {Reconciler, options}]
-    Supervisor.init(children ++ [Splitter, Mover, Trimmer, Monitor], strategy: :one_for_one)
+
+    Supervisor.init(children ++ [MapKeeper, EarlierSplit, Mover, Trimmer, Monitor],
+      strategy: :one_for_one
+    )
   end
 end

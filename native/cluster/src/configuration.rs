@@ -16,8 +16,6 @@ use sha2::{Digest, Sha256};
 pub const FIRST_VERSION: u32 = 1;
 /// The cluster version of release 8adf7f8a, which has added membership changes and disk format 5.
 pub const SECOND_VERSION: u32 = 2;
-/// The cluster version of release 34875108, which has added disk format 6, and forks.
-pub const THIRD_VERSION: u32 = 3;
 /// The highest cluster version that this build supports. It has rules for single databases, which
 /// earlier releases would not enforce. Version 4, of release 3327e68a, has let slots move.
 pub const VERSION: u32 = 5;
@@ -34,6 +32,7 @@ pub(crate) fn format_of(version: u32) -> Format {
     match version {
         ..SECOND_VERSION => Format::V4,
         SECOND_VERSION => Format::V5,
+        // Version 3 is that of release 34875108.
         _ => Format::V6,
     }
 }
@@ -56,35 +55,12 @@ pub struct Roster {
     pub version: u32,
     /// All members.
     pub nodes: Vec<Entry>,
-    /// Set from the change that forks the cluster, until all of those learners have been removed.
-    pub fork: Option<Fork>,
-}
-
-/// Learners that leave with the log to form a cluster of their own; see `machine/fork.rs`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fork {
-    /// The ID of that cluster.
-    pub cluster: u128,
-    /// Its members.
-    pub voters: Vec<u64>,
 }
 
 /// A short name of a cluster that anyone may learn, unlike its ID, which contains the hash seed.
 #[must_use]
 pub fn tag_of(cluster: u128) -> u64 {
     Sha256::digest(cluster.to_le_bytes()).first_chunk().copied().map_or(0, u64::from_le_bytes)
-}
-
-/// The ID of a cluster that is forked from `parent`. It keeps the lower half of `random`, and its
-/// upper half names the parent, so that nodes can tell the relation from the two IDs alone.
-pub(crate) fn fork_id(parent: u128, random: u128) -> u128 {
-    u128::from(tag_of(parent) | 1 << 63) << 64 | u128::from(random as u64)
-}
-
-/// Whether `cluster` has been forked from `parent`.
-#[must_use]
-pub fn is_fork_of(cluster: u128, parent: u128) -> bool {
-    parent != 0 && cluster == fork_id(parent, cluster)
 }
 
 fn read_frame(input: &mut Reader<'_>) -> Option<FrameId> {
@@ -97,15 +73,7 @@ impl Roster {
         out.number(self.version).list(&self.nodes, |out, node| {
             out.number(node.id).bytes(node.name.as_bytes()).bytes(node.address.as_bytes());
         });
-        if let Some(Fork { cluster, voters }) = &self.fork {
-            out.bytes(cluster.to_le_bytes()).list(voters, |out, id| _ = out.number(*id));
-        }
         out.finish()
-    }
-
-    /// Whether the member `id` leaves with a fork.
-    pub(crate) fn forks(&self, id: u64) -> bool {
-        self.fork.as_ref().is_some_and(|fork| fork.voters.contains(&id))
     }
 
     /// The roster in a `Change::Begin`, or `None` for any other change.
@@ -120,12 +88,8 @@ impl Roster {
         let nodes = input.list(|input| {
             Some(Entry { id: input.number()?, name: input.text()?, address: input.text()? })
         })?;
-        let mut fork = None;
-        if !input.0.is_empty() {
-            let cluster = u128::from_le_bytes(input.bytes()?.try_into().ok()?);
-            fork = Some(Fork { cluster, voters: input.list(Reader::number)? });
-        }
-        Some(Roster { version, nodes, fork })
+        // Releases 0.2.0 and 0.3.0 append the learners that leave in a split.
+        Some(Roster { version, nodes })
     }
 }
 
@@ -201,7 +165,6 @@ impl Membership {
             self.roster = roster;
         }
         self.roster.nodes.retain(|node| members.contains(node.id));
-        self.roster.fork.take_if(|fork| !fork.voters.iter().any(|id| members.contains(*id)));
         while let Some((oldest, _)) = self.changes.first()
             && oldest.number <= last
             && (self.changes.len() > MAX_RETAINED_CHANGES
@@ -292,7 +255,7 @@ mod tests {
     fn roster(ids: impl IntoIterator<Item = u64>) -> Roster {
         let long = "n".repeat(MAX_NAME);
         let entry = |id| Entry { id, name: long.clone(), address: long.clone() };
-        Roster { version: VERSION, nodes: ids.into_iter().map(entry).collect(), fork: None }
+        Roster { version: VERSION, nodes: ids.into_iter().map(entry).collect() }
     }
 
     fn adding(id: u64, roster: &Roster) -> Change {

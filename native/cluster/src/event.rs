@@ -90,13 +90,10 @@ pub enum Command {
     /// Lets this node form a new cluster without data, although its settings forbid that.
     Bootstrap,
     /// Makes this node form a new cluster of these nodes, with the store that has been put into its
-    /// directory since it started.
-    Found(Vec<String>),
+    /// directory since it started. Each has a name, and an address unless the settings list it.
+    Found(Vec<(String, Option<String>)>),
     /// Lets this node count toward a majority although its directory is a copy.
     AcceptCopy,
-    /// Has these learners leave with the log as it is now, and form a cluster of their own. Does
-    /// nothing until the learners of an earlier fork have been removed.
-    Fork(Vec<String>),
 }
 
 impl std::fmt::Display for Command {
@@ -111,9 +108,8 @@ impl std::fmt::Display for Command {
             Command::CheckFinalize | Command::Finalize => f.write_str("finalize"),
             Command::Recover => f.write_str("recover"),
             Command::Bootstrap => f.write_str("bootstrap"),
-            Command::Found(names) => write!(f, "form a group of {}", names.join(", ")),
+            Command::Found(nodes) => write!(f, "form a group of {} nodes", nodes.len()),
             Command::AcceptCopy => f.write_str("accept a copy"),
-            Command::Fork(names) => write!(f, "fork a group of {}", names.join(", ")),
         }
     }
 }

@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use ferric_engine::Engine;
-use ferric_engine::replica::{LogEnd, ReceiveError, Replication};
+use ferric_engine::replica::{LogEnd, ReceiveError};
 
 use crate::backlog::BacklogCharge;
 use crate::event::Event;
@@ -25,7 +25,6 @@ enum Job {
     /// Promotes the store to leader in this term.
     Lead(u32),
     ForceFrame,
-    Fork,
 }
 
 /// An open store with its thread.
@@ -63,10 +62,6 @@ impl Store for Follower {
 
     fn lead(&mut self, term: u32) {
         self.push(Job::Lead(term));
-    }
-
-    fn fork(&mut self) {
-        self.push(Job::Fork);
     }
 
     fn force_frame(&mut self) {
@@ -195,11 +190,6 @@ fn work(engine: &Engine, shared: &Shared, queue: &Receiver<Job>) {
             Some(Job::ForceFrame) => {
                 // The node asks again for as long as it needs a frame.
                 engine.force_frame();
-                Ok(())
-            }
-            Some(Job::Fork) => {
-                engine.begin_timeline(shared.timeline());
-                shared.host.forked();
                 Ok(())
             }
             _ => Ok(()),

@@ -6,7 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use ferric_consensus::{FrameId, History};
 use serde_json::{Value, json};
 
-use crate::configuration::{Configuration, FIRST_VERSION, is_fork_of};
+use crate::configuration::{Configuration, FIRST_VERSION};
 use crate::handshake::{Handshake, refused};
 
 /// What a connection is used for. Packets flow from the dialing node to the accepting one.
@@ -38,10 +38,9 @@ impl Purpose {
         (Purpose::Group, "group"),
     ];
 
-    /// Whether a node of the cluster `from` may connect to one of the different cluster `to`.
-    pub(crate) fn admits(self, from: u128, to: u128) -> bool {
-        matches!(self, Purpose::Request | Purpose::Group)
-            || self == Purpose::Snapshot && (to == 0 || is_fork_of(from, to))
+    /// Whether a node of another cluster may connect to one of the cluster `to`.
+    pub(crate) fn admits(self, to: u128) -> bool {
+        matches!(self, Purpose::Request | Purpose::Group) || self == Purpose::Snapshot && to == 0
     }
 }
 

@@ -103,10 +103,6 @@ pub trait Host: Send + Sync + 'static {
     /// Called when this node or another one becomes leader, or there is no leader any more.
     fn changed(&self, role: NodeRole);
 
-    /// Called when this node has left its cluster for a [forked](Command::Fork) one, before it can
-    /// lead there. The store stays open, and has a new timeline. May block.
-    fn forked(&self) {}
-
     /// Answers another node's [`Node::request`]. May block.
     fn answer(&self, _request: Vec<u8>) -> Option<Vec<u8>> {
         None

@@ -11,7 +11,6 @@ use ferric_consensus::{FrameId, History, Message, wire};
 use ferric_engine::replica::FrameInfo;
 use parking_lot::Mutex;
 
-use crate::configuration::is_fork_of;
 use crate::event::Event;
 use crate::handshake::{Handshake, refused};
 use crate::hello::{Hello, Purpose};
@@ -32,8 +31,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_THRESHOLD: Duration = Duration::from_millis(5);
 /// Interval between connection attempts, and between hello messages while there is no cluster.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// The same just after a fork, while clients wait for the first election.
-const FORK_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The outgoing connections to one peer.
 pub(crate) struct Link {
@@ -135,11 +132,9 @@ fn maintain(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiv
         let Some(node) = Shared::if_running(shared) else { return };
         let connected = open(&node, peer, purpose);
         let is_blank = node.own.read().cluster == 0;
-        let is_forking = node.is_forking(platform::now_ms());
         // Before bootstrap, the node already logs which peers it is waiting for.
         if let Err(error) = &connected
             && purpose == Purpose::Control
-            && !is_forking
             && (!is_blank || error.kind() == ErrorKind::PermissionDenied)
             // With a roster, the state machine distinguishes a joining peer from a lost one.
             && (error.kind() != ErrorKind::NotConnected || node.own.read().ids.is_empty())
@@ -165,7 +160,7 @@ fn maintain(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiv
         }
         unsent = None;
         // Messages queued meanwhile are stale. They are dropped here and after the next handshake.
-        let ends = Instant::now() + if is_forking { FORK_RETRY_INTERVAL } else { RETRY_INTERVAL };
+        let ends = Instant::now() + RETRY_INTERVAL;
         while let Some(left) = ends.checked_duration_since(Instant::now()) {
             if matches!(queue.recv_timeout(left), Err(RecvTimeoutError::Disconnected)) {
                 return;
@@ -232,13 +227,10 @@ fn open(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<Connection> {
     let outcome = if hello.name != peer.name {
         // Addresses are reassigned, and names are cached.
         Err(refused(&format!("that address belongs to {}", hello.name)))
-    } else if hello.cluster == own.cluster || purpose.admits(own.cluster, hello.cluster) {
+    } else if hello.cluster == own.cluster || purpose.admits(hello.cluster) {
         shared.check_version(&hello, purpose).map(|()| handshake.finish())
-    } else if hello.cluster == 0 || own.cluster == 0 || is_fork_of(own.cluster, hello.cluster) {
+    } else if hello.cluster == 0 || own.cluster == 0 {
         Err(Error::new(ErrorKind::NotConnected, "it has not joined this cluster"))
-    } else if is_fork_of(hello.cluster, own.cluster) {
-        // Part of every split, so it must not be logged as a problem.
-        Err(Error::new(ErrorKind::NotConnected, "it has left for a new group"))
     } else {
         Err(refused("it belongs to another cluster"))
     };

@@ -11,11 +11,9 @@ use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 
 use crate::backlog::Backlog;
 use crate::channel::Channel;
-use crate::configuration::is_fork_of;
 use crate::event::{Event, Received};
 use crate::handshake::Handshake;
 use crate::hello::{Hello, Purpose};
-use crate::platform::now_ms;
 use crate::shared::Shared;
 use crate::stream::Stream;
 use crate::{request, snapshot_transfer};
@@ -89,19 +87,15 @@ fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
     own.send(&mut handshake, Purpose::Control)?;
     let mut stream = handshake.finish();
     let is_member = own.cluster != 0 && hello.cluster == own.cluster;
-    let is_admitted = is_member || purpose.admits(hello.cluster, own.cluster);
+    let is_admitted = is_member || purpose.admits(own.cluster);
     let (name, key) = (hello.name.clone(), (hello.node, purpose));
     let supported = node.check_version(&hello, purpose);
     // The state machine knows one node per name, so this one would cut the member off. A node that
     // has lost its data is accepted once the connection to its predecessor has ended, which the
     // leader's heartbeats reveal.
-    if purpose == Purpose::Group || !is_member && node.is_forking(now_ms()) {
+    if purpose == Purpose::Group {
         // The state machine has nothing to learn from another group.
-    } else if !is_member
-        && node.connected.lock().contains(&name)
-        // A learner may notice its fork later than the other learners do.
-        && !is_fork_of(hello.cluster, own.cluster)
-    {
+    } else if !is_member && node.connected.lock().contains(&name) {
         node.warnings.warn(&format!(
             "ignored a node that is named {name} but is no member, because the connection to that \
              member is still open; if it is a copy, stop it"

@@ -53,9 +53,6 @@ pub struct Status {
     pub members: Vec<MemberStatus>,
     /// A membership change is in progress.
     pub is_changing: bool,
-    /// The [tag](crate::configuration::tag_of) of the cluster that a committed fork has begun, until
-    /// its members have been removed from this one.
-    pub fork: Option<u64>,
     /// The location of a corruption in its store. That alone is no `problem`: all other data is
     /// served.
     pub corruption: Option<String>,

@@ -107,11 +107,6 @@ impl Message {
         self.raft.entries.iter().map(frame_of)
     }
 
-    /// Drops the frames after `last`, as if the leader had not sent them yet.
-    pub fn truncate_after(&mut self, last: u64) {
-        self.raft.entries.retain(|entry| entry.index <= last);
-    }
-
     /// The membership changes that its frames carry.
     pub fn changes(&self) -> impl Iterator<Item = (FrameId, Change)> {
         let entries = self.raft.entries.iter();

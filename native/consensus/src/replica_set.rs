@@ -5,7 +5,6 @@ mod disk;
 mod divergence;
 mod election;
 mod failover;
-mod founding;
 mod guard;
 mod members;
 mod queries;
@@ -139,8 +138,6 @@ pub struct ReplicaSet {
     /// Ticks until [`Settings::promised_ms`] has passed, if that is longer than the election
     /// timeout.
     promised_ticks: u64,
-    /// For how many more ticks this member campaigns at every tick; see [`ReplicaSet::found`].
-    founding_ticks: usize,
     health: Health,
     catch_up: CatchUp,
     election: Election,
@@ -227,7 +224,6 @@ impl ReplicaSet {
                 ms if ms > settings.election_ms() => ms.div_ceil(settings.tick),
                 _ => 0,
             },
-            founding_ticks: 0,
             health: Health::default(),
             catch_up: CatchUp::default(),
             election: Election::new(settings.trust),
@@ -269,7 +265,6 @@ impl ReplicaSet {
         let mut actions = Actions::default();
         self.tick_read_index(&mut actions);
         self.replace_lost_leader();
-        self.campaign_as_founder();
         if !self.may_campaign() || self.delays_campaign() {
             // The timer still advances: `raft` grants no vote within an election timeout of its
             // leader.

@@ -28,7 +28,6 @@ use ferric_server::groups::{
     Announcement, await_other_groups, describe_directory, load_group_map, load_reminder,
 };
 use ferric_server::opening::Current;
-use ferric_sharding::Driver;
 use hmac::{Hmac, KeyInit, Mac};
 use parking_lot::Mutex;
 use rustler::types::LocalPid;
@@ -66,7 +65,6 @@ pub(crate) struct ClusterNode {
     announcer: Mutex<Option<Announcer>>,
     /// Unlike `server`, it also finds one while the store is being reopened.
     latest: Mutex<Current>,
-    driver: Mutex<Driver>,
     moves: ferric_server::groups::Moves,
     /// Held while the first store of a new group is written, which gets the next two settings.
     founding: Mutex<()>,
@@ -135,11 +133,6 @@ impl Host for ErlangHost {
         if let Err(why) = server.begin_leading() {
             self.notify((atoms::error(), why));
         }
-    }
-
-    fn forked(&self) {
-        let server = self.server.lock().upgrade();
-        server.inspect(|server| server.forked());
     }
 
     fn changed(&self, role: NodeRole) {
@@ -369,7 +362,6 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
                 data_dir,
                 reminder_dir: options.reminder_dir.map(PathBuf::from),
                 latest: Mutex::default(),
-                driver: Mutex::default(),
             };
             (atoms::ok(), ResourceArc::new(node)).encode(env)
         }

@@ -63,7 +63,7 @@ pub mod groups {
     pub use crate::features::groups::record::{
         change_group, check_change, group_record, stored_group_record,
     };
-    pub use crate::features::groups::seed::{reserve_group, write_first_store};
+    pub use crate::features::groups::seed::{reserve_group, seed_split, write_first_store};
     pub use crate::features::groups::start::{await_other_groups, load_reminder};
     pub use crate::features::groups::survey::{Measurement, measure_slots};
     pub use crate::features::groups::{tend_groups, trim::trim_group};

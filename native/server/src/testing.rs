@@ -3,6 +3,8 @@
 #[cfg(test)]
 pub(crate) mod group;
 #[cfg(test)]
+pub(crate) mod splits;
+#[cfg(test)]
 pub(crate) mod store;
 
 use std::sync::atomic::Ordering;

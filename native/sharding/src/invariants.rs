@@ -62,11 +62,10 @@ impl Record {
     /// The slots that have another owner once `next` is committed.
     fn handed_over_by(&self, next: &Record) -> SlotSet {
         match (self.frozen(), &next.outgoing) {
-            (Some(frozen), _) if next.id == self.id => frozen.clone(),
             // The new group of a split leaves the rest to its parent.
-            (Some(frozen), _) => self.slots.without(frozen),
+            (Some(frozen), _) if next.id != self.id => self.slots.without(frozen),
             (None, Some(outgoing)) if outgoing.is_handed_over() => outgoing.slots.clone(),
-            (None, _) => SlotSet::default(),
+            _ => SlotSet::default(),
         }
     }
 

@@ -26,6 +26,9 @@ pub struct Reminder {
     group: GroupId,
     epoch: u64,
     cluster: u64,
+    /// A group without slots has nothing to lose, and is often about to be removed. So its machine
+    /// may join any other cluster.
+    has_slots: bool,
 }
 
 impl Reminder {
@@ -33,7 +36,7 @@ impl Reminder {
     pub fn encode(&self, directory: &str) -> Vec<u8> {
         let mut out = Writer::default();
         out.number(FORMAT).bytes(directory);
-        out.number(self.group).number(self.epoch).number(self.cluster);
+        out.number(self.group).number(self.epoch).number(self.cluster).number(self.has_slots);
         out.finish()
     }
 
@@ -42,7 +45,13 @@ impl Reminder {
         let mut input = Reader(bytes);
         input.number().filter(|format: &u64| *format == FORMAT)?;
         input.text().filter(|text| text == directory)?;
-        Some(Reminder { group: input.number()?, epoch: input.number()?, cluster: input.number()? })
+        Some(Reminder {
+            group: input.number()?,
+            epoch: input.number()?,
+            cluster: input.number()?,
+            // Release 0.3.0 does not write it.
+            has_slots: input.flag().unwrap_or(true),
+        })
     }
 }
 
@@ -145,8 +154,8 @@ impl Knowledge {
 
     /// For how long a node must have listened before it becomes the first leader that it knows of.
     pub fn wait_ms(&self, name: &str) -> u64 {
-        // A new group gets its slots from its parent, while clients wait.
-        let is_new = self.record().is_some_and(|record| record.is_inherited_by(name));
+        // A new group gets its slots from its parent, and no other group knows it.
+        let is_new = self.record().is_some_and(|record| record.is_unannounced(name));
         if is_new || self.loss(name).is_some() {
             0
         } else if self.knows_of_split() {
@@ -176,11 +185,11 @@ impl Knowledge {
     fn falls_short_of(&self, reminder: &Reminder) -> bool {
         if reminder.cluster != self.tag {
             // An operator who restores a backup has chosen that state.
-            return !self.is_seeded && !self.knows_of_split();
+            return reminder.has_slots && !self.is_seeded && !self.knows_of_split();
         }
         let logged = self.record().map_or(0, |record| record.epoch);
         let mapped = self.map.group(reminder.group).map_or(0, |group| group.epoch);
-        logged.max(mapped) < reminder.epoch
+        logged.max(mapped) < reminder.epoch && !self.map.is_retired(reminder.group)
     }
 
     /// The reminder that this node is to keep from now on.
@@ -189,8 +198,15 @@ impl Knowledge {
             return self.reminder;
         }
         let own = self.map.groups().iter().find(|it| it.cluster == self.tag && it.epoch > 0);
-        let mapped = own.map(|it| Reminder { group: it.id(), epoch: it.epoch, cluster: self.tag });
+        let mapped = own.map(|it| Reminder {
+            group: it.id(),
+            epoch: it.epoch,
+            cluster: self.tag,
+            has_slots: !it.slots.is_empty(),
+        });
         let kept = self.reminder.filter(|reminder| reminder.cluster == self.tag);
+        let kept = kept
+            .map(|it| Reminder { has_slots: it.has_slots && !self.map.is_retired(it.group), ..it });
         [kept, mapped].into_iter().flatten().max_by_key(|reminder| reminder.epoch)
     }
 
@@ -221,7 +237,7 @@ impl Knowledge {
 
     /// The record that a leader has to commit, because its log lacks a handover that the map has.
     pub fn correction(&self, name: &str) -> Option<Record> {
-        let record = self.record().filter(|record| !record.is_inherited_by(name))?;
+        let record = self.record().filter(|record| !record.is_unannounced(name))?;
         let is_same_cluster = self.map.group(record.id())?.cluster == self.tag;
         if record.family == 0 && is_same_cluster {
             // Its directories have been put back to before the first split was planned.
@@ -234,7 +250,7 @@ impl Knowledge {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::map::Member;
+    use crate::map::{Member, Retired};
 
     /// The cluster 1 of node `a` has split off the cluster 2 of node `b`.
     fn map() -> Map {
@@ -307,5 +323,24 @@ mod tests {
         restored.set_record(Some(Record { family: 7, ..Record::default() }));
         assert_eq!(restored.map, map());
         assert!(!restored.served("a").contains(100));
+    }
+
+    #[test]
+    fn the_machine_of_a_group_that_is_removed_or_has_no_slots_can_start_a_new_cluster() {
+        let mut removed = map();
+        let retired = vec![Retired { id: 100, handovers: 1 }];
+        removed.announce(&Record { family: 7, retired, ..Record::default() });
+        let mut emptied = map();
+        emptied.offer(&Group { id: 100, epoch: 2, cluster: 2, ..Group::default() });
+        let reminder = Knowledge { map: map(), ..node(2) }.next_reminder("b");
+        for map in [removed, emptied] {
+            let follower = Knowledge { map, reminder, ..node(2) };
+            assert_eq!(follower.loss("b"), None);
+            let file = follower.next_reminder("b").expect("it is kept").encode("/data");
+            let reminder = Reminder::decode(&file, "/data");
+            assert_eq!(Knowledge { reminder, ..node(9) }.served("b"), SlotSet::all());
+            // Its old volumes still serve nothing.
+            assert!(Knowledge { reminder, ..node(2) }.served("b").is_empty());
+        }
     }
 }

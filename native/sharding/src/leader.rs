@@ -73,7 +73,13 @@ pub trait Leader {
     fn has_clients(&mut self) -> bool;
 
     /// On the source: begins to read the keys from a checkpoint. Returns [`Batch::held_log`].
-    fn open_source(&mut self, outgoing: &Move, checkpoint: &[u8]) -> Result<u64, CopyError>;
+    /// The last two arguments are those of [`crate::Reply::Begun`].
+    fn open_source(
+        &mut self,
+        outgoing: &Move,
+        checkpoint: &[u8],
+        follows_flushes: bool,
+    ) -> Result<u64, CopyError>;
 
     /// About `max_bytes` of data, given the keys that the target has rejected.
     fn next_batch(&mut self, max_bytes: usize, rejected: &[u8]) -> Result<Batch, CopyError>;
@@ -90,6 +96,12 @@ pub trait Leader {
     /// Commits a batch, and returns the keys that it rejects. Fails if the leadership or the
     /// incoming move has changed since the session began.
     fn apply(&mut self, data: &[u8]) -> Result<Vec<u8>, CopyError>;
+
+    /// Waits until the disk has time for background work, and returns how many of `bytes` the next
+    /// batch may have.
+    fn pace(&mut self, bytes: usize) -> usize {
+        bytes
+    }
 
     /// Notes that the target has all data, and returns [`crate::Seal::feed_cursor`].
     fn seal(&mut self) -> Result<Vec<u8>, CopyError>;

@@ -1,5 +1,4 @@
-//! How the slots are divided among the groups of a cluster, how a group is split, and how slots
-//! move.
+//! How the slots are divided among the groups of a cluster, and how they move.
 //!
 //! Nothing here has a thread, a clock or I/O, so the simulation runs the code that ships. README.md
 //! describes the protocol.
@@ -7,7 +6,6 @@
 
 mod balance;
 mod cursor;
-mod driver;
 mod invariants;
 mod knowledge;
 mod leader;
@@ -24,10 +22,6 @@ mod split;
 
 pub use balance::{Balance, PlannedMove};
 pub use cursor::{ScanCursor, ScanVisit};
-pub use driver::{
-    Answer, Decision, Driver, Follower, Limits, Parent, RecordSummary, Response,
-    has_enough_responses,
-};
 pub use invariants::{Cause, Violation};
 pub use knowledge::{ANNOUNCEMENT_INTERVAL_MS, Knowledge, Loss, Receipt, Reminder};
 pub use leader::{Batch, CopyError, Leader, Stage};
@@ -40,4 +34,4 @@ pub use record::{Change, Node, Phase, Record, Split, Trim};
 pub use restored::reconcile;
 pub use sizes::{Size, SlotSizes};
 pub use slots::{SLOTS, SlotSet};
-pub use split::Step;
+pub use split::NewGroup;

@@ -1,5 +1,6 @@
 //! The requests that the leaders of two groups exchange during a move, and their replies. Each
-//! travels with its sender's map.
+//! travels with its sender's map. Release 0.3.0 neither writes nor reads the last field of `Batch`,
+//! `Begun` and `Applied`.
 
 use ferric_fields::{Reader, Writer};
 
@@ -34,6 +35,9 @@ pub enum Question {
         is_last: bool,
         /// Only the stores understand it.
         data: Vec<u8>,
+        /// The length that the next batch is to have, if that may wait for the target's disk.
+        /// Otherwise 0.
+        wanted_bytes: u64,
     },
     /// From the source, after the handover, of which its map tells.
     Conclude,
@@ -50,6 +54,8 @@ pub enum Reply {
         token: u64,
         /// How far earlier sessions have come. Empty at first.
         checkpoint: Vec<u8>,
+        /// Whether the target can continue after a flush.
+        follows_flushes: bool,
     },
     /// The batch is stored.
     Applied {
@@ -57,6 +63,8 @@ pub enum Reply {
         rejected: Vec<u8>,
         /// Whether clients have used the target since the last batch.
         has_clients: bool,
+        /// How much of the wanted length its disk has time for, or 0 for no limit.
+        granted_bytes: u64,
     },
     /// The last batch is stored.
     Sealed(Seal),
@@ -91,8 +99,8 @@ impl Request {
         out.number(self.to).number(self.clock_ms);
         match &self.question {
             Question::Begin(incoming) => incoming.write(out.number(0u8)),
-            Question::Batch { token, is_last, data } => {
-                out.number(1u8).number(*token).number(*is_last).bytes(data);
+            Question::Batch { token, is_last, data, wanted_bytes } => {
+                out.number(1u8).number(*token).number(*is_last).bytes(data).number(*wanted_bytes);
             }
             Question::Conclude => _ = out.number(2u8),
             Question::Inquire(id) => id.write(out.number(3u8)),
@@ -110,6 +118,7 @@ impl Request {
                 token: input.number()?,
                 is_last: input.flag()?,
                 data: input.bytes()?.to_vec(),
+                wanted_bytes: input.number().unwrap_or(0),
             },
             2 => Question::Conclude,
             3 => Question::Inquire(MoveId::read(&mut input)?),
@@ -124,9 +133,11 @@ impl Reply {
     pub fn encode(&self, map: &Map) -> Vec<u8> {
         let mut out = begin(map);
         match self {
-            Reply::Begun { token, checkpoint } => out.number(0u8).number(*token).bytes(checkpoint),
-            Reply::Applied { rejected, has_clients } => {
-                out.number(1u8).bytes(rejected).number(*has_clients)
+            Reply::Begun { token, checkpoint, follows_flushes } => {
+                out.number(0u8).number(*token).bytes(checkpoint).number(*follows_flushes)
+            }
+            Reply::Applied { rejected, has_clients, granted_bytes } => {
+                out.number(1u8).bytes(rejected).number(*has_clients).number(*granted_bytes)
             }
             Reply::Sealed(seal) => {
                 seal.slots.write(out.number(2u8).number(seal.epoch).number(seal.handovers));
@@ -145,8 +156,16 @@ impl Reply {
     pub fn decode(bytes: &[u8]) -> Option<(Map, Reply)> {
         let (map, mut input) = open(bytes)?;
         let reply = match input.number::<u8>()? {
-            0 => Reply::Begun { token: input.number()?, checkpoint: input.bytes()?.to_vec() },
-            1 => Reply::Applied { rejected: input.bytes()?.to_vec(), has_clients: input.flag()? },
+            0 => Reply::Begun {
+                token: input.number()?,
+                checkpoint: input.bytes()?.to_vec(),
+                follows_flushes: input.flag().unwrap_or(false),
+            },
+            1 => Reply::Applied {
+                rejected: input.bytes()?.to_vec(),
+                has_clients: input.flag()?,
+                granted_bytes: input.number().unwrap_or(0),
+            },
             2 => Reply::Sealed(Seal {
                 epoch: input.number()?,
                 handovers: input.number()?,
@@ -173,18 +192,21 @@ mod tests {
         let (map, id, slots) = (Map::default(), MoveId { number: 1, attempt: 2 }, SlotSet::all());
         for question in [
             Question::Begin(Incoming { id, slots, source: 3 }),
-            Question::Batch { token: 4, is_last: true, data: vec![5] },
+            Question::Batch { token: 4, is_last: true, data: vec![5], wanted_bytes: 8 },
             Question::Conclude,
             Question::Inquire(id),
         ] {
             let request = Request { to: 6, clock_ms: 7, question };
             let bytes = request.encode(&map);
-            assert!((0..bytes.len()).all(|len| Request::decode(&bytes[..len]).is_none()));
+            let is_extended = matches!(request.question, Question::Batch { .. });
+            let released = bytes.len() - usize::from(is_extended) * size_of::<u64>();
+            assert!(Request::decode(&bytes[..released]).is_some());
+            assert!((0..released).all(|len| Request::decode(&bytes[..len]).is_none()));
             assert_eq!(Request::decode(&bytes), Some((map.clone(), request)));
         }
         for reply in [
-            Reply::Begun { token: 1, checkpoint: vec![2] },
-            Reply::Applied { rejected: vec![3], has_clients: true },
+            Reply::Begun { token: 1, checkpoint: vec![2], follows_flushes: true },
+            Reply::Applied { rejected: vec![3], has_clients: true, granted_bytes: 9 },
             Reply::Sealed(Seal {
                 epoch: 4,
                 handovers: 0,
@@ -198,7 +220,10 @@ mod tests {
             Reply::Declined,
         ] {
             let bytes = reply.encode(&map);
-            assert!((0..bytes.len()).all(|len| Reply::decode(&bytes[..len]).is_none()));
+            let is_extended = matches!(reply, Reply::Begun { .. } | Reply::Applied { .. });
+            let released = bytes.len() - usize::from(is_extended) * size_of::<u64>();
+            assert!(Reply::decode(&bytes[..released]).is_some());
+            assert!((0..released).all(|len| Reply::decode(&bytes[..len]).is_none()));
             assert_eq!(Reply::decode(&bytes), Some((map.clone(), reply)));
         }
     }

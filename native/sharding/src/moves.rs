@@ -5,6 +5,7 @@ use ferric_fields::{Reader, Writer};
 use crate::map::{GroupId, Map, Retired};
 use crate::record::{Record, Trim};
 use crate::slots::SlotSet;
+use crate::split::NewGroup;
 
 /// How many keys a group deletes per second after a move, unless the operator changes that.
 const TRIM_KEYS_PER_SECOND: u64 = 50_000;
@@ -37,6 +38,8 @@ pub struct Move {
     pub target_slots: Option<SlotSet>,
     /// Set with them: [`Seal::handovers`]. A later leader's map may have an older count.
     pub target_handovers: u64,
+    /// Set if the move is a split.
+    pub new_group: Option<NewGroup>,
 }
 
 /// A move, as its target has logged it. Its keys are stored, but no command shows them.
@@ -86,6 +89,8 @@ pub enum MoveChange {
     Seal(MoveId),
     /// Begins to delete them, because the source has given up that attempt.
     Cancel(MoveId),
+    /// The same for the move from this source, which does not answer. It is declined if it returns.
+    Abandon(GroupId),
     /// On the first group: reserves the ID of an empty group, which has this [`Record::origin`].
     AddGroup(GroupId, u64),
     /// On a group without slots: refuses all further ones.
@@ -119,6 +124,7 @@ impl Move {
             held_log: input.list(Reader::number)?.pop(),
             target_slots: input.list(SlotSet::read)?.pop(),
             target_handovers: input.number()?,
+            new_group: None,
         })
     }
 }
@@ -162,9 +168,7 @@ impl Record {
     /// On the first group: an ID for an empty group. It is one of this group's slots if possible.
     /// A split names its group after a slot too, but only after one that its parent owns.
     pub fn unused_id(&self, map: &Map) -> Option<GroupId> {
-        let is_used = |id: &GroupId| map.has_id(*id) || self.children.iter().any(|it| it.0 == *id);
-        let own = self.slots.iter().filter(|slot| *slot != self.id);
-        own.chain(crate::SLOTS..GroupId::MAX).find(|id| !is_used(id))
+        self.slots.iter().chain(crate::SLOTS..GroupId::MAX).find(|id| !self.is_id_used(*id, map))
     }
 
     /// Whether the store may have keys of slots that the group does not own.
@@ -180,7 +184,7 @@ impl Record {
     /// What it is busy with.
     pub fn check_is_idle(&self) -> Result<(), String> {
         let id = self.id;
-        Err(if self.split.is_some() {
+        Err(if self.split.is_some() || self.new_group().is_some() {
             format!("group {id} is already being split")
         } else if let Some(Move { slots, target, .. }) = &self.outgoing {
             format!("group {id} is moving the slots {slots} to group {target}")
@@ -224,6 +228,7 @@ impl Record {
             slots,
             incoming: None,
             is_sealed: false,
+            inherits_archive: false,
             ..self.clone()
         })
     }
@@ -239,10 +244,7 @@ impl Record {
         let number = self.outgoing.as_ref().map(|it| it.id.number);
         match change {
             MoveChange::Plan(planned) if number == Some(planned.id.number) => {}
-            MoveChange::Plan(planned) => {
-                self.check_move(&planned.slots, planned.target)?;
-                (self.outgoing, self.is_strict) = (Some(planned), true);
-            }
+            MoveChange::Plan(planned) => self.plan(planned)?,
             MoveChange::Rate(rate) => {
                 self.outgoing.as_mut().ok_or_else(no_move)?.bytes_per_second = rate;
             }
@@ -254,8 +256,9 @@ impl Record {
             MoveChange::HandOver(id, seal) => self.hand_over(id, &seal)?,
             MoveChange::Finish(id) => {
                 let finished = self.outgoing.take_if(|it| it.id == id && it.is_handed_over());
-                finished.ok_or_else(no_move)?;
-                self.trim = new_trim();
+                let new_group = finished.ok_or_else(no_move)?.new_group;
+                let keys_per_second = new_group.map_or(TRIM_KEYS_PER_SECOND, |it| it.trim_rate);
+                self.trim = Some(Trim { keys_per_second, ..Trim::default() });
             }
             MoveChange::Abort => {
                 let aborted = self.outgoing.take().ok_or_else(no_move)?;
@@ -264,23 +267,18 @@ impl Record {
                 }
             }
             MoveChange::Accept(incoming) if self.incoming.as_ref() == Some(&incoming) => {}
-            MoveChange::Accept(incoming) => {
-                self.check_is_idle()?;
-                let own = incoming.slots.intersection(&self.slots);
-                if !own.is_empty() {
-                    return Err(format!("group {} already has the slots {own}", self.id));
-                }
-                (self.incoming, self.is_strict, self.is_sealed) = (Some(incoming), true, false);
-            }
+            MoveChange::Accept(incoming) => self.accept(incoming)?,
             MoveChange::Seal(id) => {
                 self.incoming.as_ref().filter(|it| it.id == id).ok_or_else(no_move)?;
                 self.is_sealed = true;
+                self.epoch += u64::from(self.is_provisional());
             }
             MoveChange::Cancel(id) => {
                 if self.incoming.take_if(|it| it.id == id).is_some() {
                     (self.trim, self.is_sealed) = (new_trim(), false);
                 }
             }
+            MoveChange::Abandon(source) => self.abandon(source)?,
             MoveChange::AddGroup(id, origin) => self.add_group(id, origin)?,
             MoveChange::Close if self.is_closed => {}
             MoveChange::Close => {
@@ -301,6 +299,59 @@ impl Record {
         Ok(())
     }
 
+    fn plan(&mut self, planned: Move) -> Result<(), String> {
+        match &planned.new_group {
+            Some(new_group) => self.check_split(&planned, new_group)?,
+            None => self.is_strict = true,
+        }
+        self.check_move(&planned.slots, planned.target)?;
+        if self.family == 0 && planned.new_group.is_some() {
+            self.family = planned.id.number;
+        }
+        self.outgoing = Some(planned);
+        Ok(())
+    }
+
+    /// Whether this group has given up that move while its source did not answer.
+    pub(crate) fn has_abandoned(&self, incoming: &Incoming) -> bool {
+        self.abandoned.contains(&(incoming.source, incoming.id.number))
+    }
+
+    fn accept(&mut self, incoming: Incoming) -> Result<(), String> {
+        self.check_is_idle()?;
+        let own = incoming.slots.intersection(&self.slots);
+        if !own.is_empty() {
+            return Err(format!("group {} already has the slots {own}", self.id));
+        } else if self.is_provisional() && self.origin != incoming.id.number {
+            return Err("its nodes are left from another split; empty their directories".into());
+        }
+        self.incoming = Some(incoming);
+        self.is_strict = true;
+        self.is_sealed = false;
+        Ok(())
+    }
+
+    /// No handover precedes the seal, so until then the source still owns the slots.
+    fn abandon(&mut self, source: GroupId) -> Result<(), String> {
+        let Some(incoming) = self.incoming.take_if(|it| it.source == source) else {
+            let is_repeated = self.abandoned.iter().any(|(id, _)| *id == source);
+            return if is_repeated { Ok(()) } else { Err("no move is in progress".into()) };
+        };
+        if self.is_sealed {
+            return Err(format!(
+                "group {} has received all keys of the slots {}, and only group {source} knows \
+                 whether it has handed them over. The move ends when that group is back: start its \
+                 nodes, run `cluster recover` on one that is left, restore its backup, or replace \
+                 it with `cluster meet --force`",
+                self.id, incoming.slots
+            ));
+        }
+        self.abandoned.retain(|(id, _)| *id != source);
+        self.abandoned.push((source, incoming.id.number));
+        self.trim = new_trim();
+        Ok(())
+    }
+
     /// Both groups get an epoch above their earlier ones. So of all entries that have ever had a
     /// slot, that of its last owner has the highest epoch.
     fn hand_over(&mut self, id: MoveId, seal: &Seal) -> Result<(), String> {
@@ -308,6 +359,8 @@ impl Record {
         outgoing.target_slots = Some(seal.slots.union(&outgoing.slots));
         (outgoing.target_handovers, outgoing.held_log) = (seal.handovers, None);
         let slots = outgoing.slots.clone();
+        let child = outgoing.new_group.is_some().then_some((outgoing.target, id.number));
+        self.children.extend(child);
         self.slots = self.slots.without(&slots);
         self.epoch = self.epoch.max(seal.epoch) + 1;
         self.handovers += 1;
@@ -320,6 +373,9 @@ impl Record {
             Some(_) => return Err(format!("group {id} has just been added; try again")),
             // A new group of that split would inherit the ID.
             None if self.split.is_some() => return self.check_is_idle(),
+            None if self.outgoing.as_ref().is_some_and(|it| it.target == id) => {
+                return self.check_is_idle();
+            }
             None => {}
         }
         self.children.push((id, origin));
@@ -390,5 +446,18 @@ mod tests {
         for record in [receiving, closed] {
             assert_eq!(Record::decode(&record.encode()), Some(record));
         }
+    }
+
+    #[test]
+    fn a_target_gives_up_a_move_alone_only_before_it_has_all_keys() {
+        let incoming = Incoming { id: ID, slots: slots("100"), source: 0 };
+        let accept = MoveChange::Accept(incoming.clone());
+        let receiving = after(&Record::of_added_group(9, 1, 3), accept).expect("allowed");
+        let sealed = after(&receiving, MoveChange::Seal(ID)).expect("allowed");
+        assert!(after(&sealed, MoveChange::Abandon(0)).is_err_and(|why| why.contains("recover")));
+        let alone = after(&receiving, MoveChange::Abandon(0)).expect("allowed");
+        assert!(alone.has_abandoned(&incoming) && alone.trim.is_some());
+        assert!(after(&alone, MoveChange::Seal(ID)).is_err());
+        assert_eq!(Record::decode(&alone.encode()), Some(alone));
     }
 }

@@ -41,7 +41,7 @@ impl Receiver {
         request: Request,
     ) -> Result<Reply, CopyError> {
         let ahead_ms = i128::from(leader.clock_ms()) - i128::from(request.clock_ms);
-        let record = leader.record()?;
+        let mut record = leader.record()?;
         if record.id != request.to {
             return Err(format!("its leader belongs to group {}", record.id).into());
         }
@@ -52,6 +52,7 @@ impl Receiver {
             {
                 Ok(Reply::Declined)
             }
+            Question::Begin(incoming) if record.has_abandoned(&incoming) => Ok(Reply::Declined),
             Question::Begin(incoming) => {
                 let has_data = record.incoming.as_ref() == Some(&incoming);
                 check_clock(ahead_ms, MAX_CLOCK_DIFFERENCE_MS, has_data)?;
@@ -59,17 +60,22 @@ impl Receiver {
                 self.session = None;
                 let (checkpoint, token) = (leader.open_target(&incoming)?, leader.random());
                 self.session = Some(Session { next_token: token, rejected: None });
-                Ok(Reply::Begun { token, checkpoint })
+                Ok(Reply::Begun { token, checkpoint, follows_flushes: true })
             }
-            Question::Batch { token, is_last, data } => {
+            Question::Batch { token, is_last, data, wanted_bytes } => {
                 check_clock(ahead_ms, MAX_BATCH_AGE_MS, true)?;
                 let rejected = self.apply(leader, token, &data)?;
                 if !is_last || !rejected.is_empty() {
-                    return Ok(Reply::Applied { rejected, has_clients: leader.has_clients() });
+                    let granted_bytes = match wanted_bytes {
+                        0 => 0,
+                        bytes => leader.pace(bytes as usize) as u64,
+                    };
+                    let has_clients = leader.has_clients();
+                    return Ok(Reply::Applied { rejected, has_clients, granted_bytes });
                 }
                 let feed_cursor = leader.seal()?;
                 if let Some(incoming) = record.incoming.as_ref().filter(|_| !record.is_sealed) {
-                    leader.commit(MoveChange::Seal(incoming.id))?;
+                    record = leader.commit(MoveChange::Seal(incoming.id))?;
                 }
                 let Record { epoch, handovers, slots, .. } = record;
                 Ok(Reply::Sealed(Seal { epoch, handovers, slots, feed_cursor }))

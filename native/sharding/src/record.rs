@@ -5,6 +5,7 @@ use ferric_fields::{Reader, Writer};
 use crate::map::{Group, GroupId, Map, Retired};
 use crate::moves::{Incoming, Move, MoveChange};
 use crate::slots::SlotSet;
+use crate::split::NewGroup;
 
 /// The first field of the encoding. Release 0.2.0 reads only the first, which is therefore written
 /// until the group takes part in a move.
@@ -18,14 +19,13 @@ pub struct Record {
     pub family: u64,
     /// The group's ID.
     pub id: GroupId,
-    /// Grows whenever the group loses or gains slots. A split's new group begins with its parent's
-    /// new epoch.
+    /// Grows whenever the group loses or gains slots.
     pub epoch: u64,
     /// The slots that the group owns. Group 0 always has slot 0.
     pub slots: SlotSet,
     /// Commands that span slots are refused, although there may be only one group.
     pub is_strict: bool,
-    /// The split in progress.
+    /// The split that release 0.2.0 or 0.3.0 has left unfinished.
     pub split: Option<Split>,
     /// Set while the keys of other groups are being deleted.
     pub trim: Option<Trim>,
@@ -46,6 +46,10 @@ pub struct Record {
     pub is_sealed: bool,
     /// In group 0: the groups that have been removed.
     pub retired: Vec<Retired>,
+    /// For each source, the number of the last move that this group has given up without it.
+    pub abandoned: Vec<(GroupId, u64)>,
+    /// On a split's new group: it takes over its archive with its slots.
+    pub inherits_archive: bool,
 }
 
 /// A node of a new group.
@@ -57,7 +61,18 @@ pub struct Node {
     pub address: String,
 }
 
-/// A split, as its parent has logged it.
+impl Node {
+    pub(crate) fn write(&self, out: &mut Writer) {
+        out.bytes(&self.name).bytes(&self.address);
+    }
+
+    pub(crate) fn read(input: &mut Reader<'_>) -> Option<Node> {
+        Some(Node { name: input.text()?, address: input.text()? })
+    }
+}
+
+/// A split of release 0.2.0 or 0.3.0, whose new nodes copied the parent's log as learners and left
+/// with it. It is finished if it has handed over its slots, and otherwise undone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Split {
     /// Random, and never 0.
@@ -72,7 +87,7 @@ pub struct Split {
     pub phase: Phase,
 }
 
-/// The phases of a split.
+/// The phases of a [`Split`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     /// The new nodes are learners of the parent, which serves all its slots.
@@ -98,17 +113,11 @@ pub struct Trim {
     pub keys_per_second: u64,
 }
 
-/// A change of a record. Those of a split name its ID, so that a late one changes nothing.
+/// A change of a record. Those of a [`Split`] name its ID, so that a late one changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// Turns strict mode on or off.
     Strict(bool),
-    /// Begins a split, whose phase must be [`Phase::Copying`].
-    Plan(Split),
-    /// Stops serving the split's slots. No command on them may be running.
-    Freeze(u64),
-    /// Gives the slots to the new group, whose cluster has this tag.
-    HandOver(u64, u64),
     /// On the new group, once the handover is committed: takes the slots.
     Activate(u64),
     /// Gives up a split that has not handed over its slots.
@@ -142,6 +151,8 @@ impl Default for Record {
             is_closed: false,
             is_sealed: false,
             retired: Vec::new(),
+            abandoned: Vec::new(),
+            inherits_archive: false,
         }
     }
 }
@@ -176,6 +187,11 @@ impl Record {
         self.split.iter().flat_map(|split| &split.nodes).any(|node| node.name == name)
     }
 
+    /// Whether the node `name` belongs to a new group that is not part of the cluster yet.
+    pub fn is_unannounced(&self, name: &str) -> bool {
+        self.is_provisional() || self.is_inherited_by(name)
+    }
+
     /// The slots for which the node `name` may answer from a store with this record.
     pub fn served_by(&self, name: &str) -> SlotSet {
         match self.frozen() {
@@ -205,12 +221,6 @@ impl Record {
             }
             (Change::Move(change), _) => next.apply_move(change)?,
             (Change::Strict(is_strict), _) => next.is_strict = is_strict,
-            (Change::Plan(split), Some(begun)) if split.id == begun.id => {}
-            (Change::Plan(split), _) => {
-                self.check_plan(&split)?;
-                next.family = if self.family == 0 { split.id } else { self.family };
-                next.split = Some(split);
-            }
             (Change::Trimmed(trim), _) => {
                 next.trim = self.trim.zip(trim).map(|(before, after)| Trim {
                     keys_per_second: before.keys_per_second,
@@ -220,23 +230,15 @@ impl Record {
             (Change::TrimRate(rate), split) => {
                 split.iter_mut().for_each(|split| split.trim_rate = rate);
                 next.trim.iter_mut().for_each(|trim| trim.keys_per_second = rate);
+                let new_groups = next.outgoing.iter_mut().flat_map(|it| &mut it.new_group);
+                new_groups.for_each(|new_group| new_group.trim_rate = rate);
             }
             (Change::Abort, Some(Split { phase: Phase::HandedOver(_), .. })) => {
                 return Err("the new group already owns its slots".into());
             }
             (Change::Abort, Some(split)) => split.phase = Phase::Aborting,
-            (Change::Freeze(id), Some(split))
-                if id == split.id && matches!(split.phase, Phase::Copying | Phase::Frozen) =>
-            {
-                split.phase = Phase::Frozen;
-            }
-            (Change::HandOver(id, cluster), Some(split))
-                if id == split.id && split.phase == Phase::Frozen =>
-            {
-                split.phase = Phase::HandedOver(cluster);
-                (next.epoch, next.slots) = (self.epoch + 1, self.slots.without(&split.slots));
-                next.children.extend(split.slots.first().map(|child| (child, id)));
-                next.trim = Some(Trim { keys_per_second: split.trim_rate, ..Trim::default() });
+            (Change::Abort, None) if self.new_group().is_some() => {
+                next.apply_move(MoveChange::Abort)?;
             }
             (Change::Finish(id), Some(split))
                 if id == split.id
@@ -250,28 +252,9 @@ impl Record {
         Ok(next)
     }
 
-    /// Checks that this group can begin a split.
-    ///
-    /// # Errors
-    /// Why it cannot.
-    pub fn check_plan(&self, split: &Split) -> Result<(), String> {
-        let (id, foreign) = (self.id(), split.slots.without(&self.slots));
-        let mut names: Vec<&str> = split.nodes.iter().map(|node| node.name.as_str()).collect();
-        names.sort_unstable();
-        self.check_is_idle()?;
-        Err(if !foreign.is_empty() {
-            format!("group {id} has the slots {}, and not {foreign}", self.slots)
-        } else if split.slots.contains(id) {
-            format!(
-                "a split leaves a group its own number, so slot {id} cannot move; move the others"
-            )
-        } else if split.slots.is_empty() || names.is_empty() || split.id == 0 {
-            "a new group needs slots and nodes".into()
-        } else if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
-            format!("{} is named twice", pair[0])
-        } else {
-            return Ok(());
-        })
+    /// The target of the outgoing move, if that is a split.
+    pub fn new_group(&self) -> Option<&NewGroup> {
+        self.outgoing.as_ref()?.new_group.as_ref()
     }
 
     fn activate(&self, id: u64, name: &str) -> Result<Record, String> {
@@ -361,6 +344,12 @@ impl Record {
             || self.incoming.is_some()
             || self.handovers > 0
             || !self.retired.is_empty()
+            || self.needs_extension()
+    }
+
+    /// Whether it has any of the last fields, which release 0.3.0 ignores.
+    fn needs_extension(&self) -> bool {
+        self.new_group().is_some() || !self.abandoned.is_empty() || self.inherits_archive
     }
 
     /// The value of the record's key.
@@ -378,7 +367,7 @@ impl Record {
             };
             out.number(split.id).number(phase).number(cluster).number(split.trim_rate);
             split.slots.write(out);
-            out.list(&split.nodes, |out, node| _ = out.bytes(&node.name).bytes(&node.address));
+            out.list(&split.nodes, |out, node| node.write(out));
         });
         out.list(self.trim.as_slice(), |out, trim| {
             out.number(trim.database).number(trim.cursor);
@@ -394,6 +383,11 @@ impl Record {
             out.list(self.outgoing.as_slice(), |out, outgoing| outgoing.write(out));
             out.list(self.incoming.as_slice(), |out, incoming| incoming.write(out));
             out.list(&self.retired, |out, group| group.write(out));
+        }
+        if self.needs_extension() {
+            out.list(self.new_group().as_slice(), |out, new_group| new_group.write(out));
+            out.list(&self.abandoned, |out, (id, number)| _ = out.number(*id).number(*number));
+            out.number(self.inherits_archive);
         }
         out.finish()
     }
@@ -414,7 +408,7 @@ impl Record {
                 _ => return None,
             };
             let (trim_rate, slots) = (input.number()?, SlotSet::read(input)?);
-            let nodes = input.list(|it| Some(Node { name: it.text()?, address: it.text()? }))?;
+            let nodes = input.list(Node::read)?;
             Some(Split { id, slots, nodes, trim_rate, phase })
         });
         let split = split?.pop();
@@ -435,7 +429,7 @@ impl Record {
         if format == FORMAT {
             return Some(record);
         }
-        Some(Record {
+        let mut record = Record {
             id: input.number()?,
             handovers: input.number()?,
             is_closed: input.flag()?,
@@ -444,7 +438,15 @@ impl Record {
             incoming: input.list(Incoming::read)?.pop(),
             retired: input.list(Retired::read)?,
             ..record
-        })
+        };
+        if !input.0.is_empty() {
+            if let Some(new_group) = input.list(NewGroup::read)?.pop() {
+                record.outgoing.as_mut()?.new_group = Some(new_group);
+            }
+            record.abandoned = input.list(|input| Some((input.number()?, input.number()?)))?;
+            record.inherits_archive = input.flag()?;
+        }
+        Some(record)
     }
 }
 
@@ -453,27 +455,31 @@ mod tests {
     use super::*;
     use crate::map::Member;
 
-    fn split(slots: &str) -> Split {
-        let nodes = vec![Node { name: "new".into(), address: "host:1".into() }];
-        let slots = slots.parse().expect("slots");
-        Split { id: 7, slots, nodes, trim_rate: 5, phase: Phase::Copying }
-    }
+    const MOVED: &str = "100-16383";
 
-    fn after(changes: &[Change]) -> Record {
-        let apply = |it: Record, change: &Change| it.apply(change.clone(), "old").expect("allowed");
-        changes.iter().fold(Record::default(), apply)
+    /// The parent's record, as release 0.3.0 writes it in this phase.
+    fn in_phase(phase: Phase) -> Record {
+        let nodes = vec![Node { name: "new".into(), address: "host:1".into() }];
+        let slots: SlotSet = MOVED.parse().expect("slots");
+        let mut record = Record { family: 7, ..Record::default() };
+        if let Phase::HandedOver(_) = phase {
+            record.epoch = 1;
+            record.slots = record.slots.without(&slots);
+            record.children.push((100, 7));
+            record.trim = Some(Trim::default());
+        }
+        Record { split: Some(Split { id: 7, slots, nodes, trim_rate: 5, phase }), ..record }
     }
 
     #[test]
-    fn no_slot_is_served_twice_during_a_split() {
-        let steps = [Change::Plan(split("100-16383")), Change::Freeze(7), Change::HandOver(7, 9)];
-        assert_eq!(after(&steps[..1]).served_by("old"), SlotSet::all());
-        assert!(after(&steps[..1]).apply(Change::Activate(7), "new").is_err());
-        let frozen = after(&steps[..2]);
+    fn no_slot_is_served_twice_during_a_split_of_an_earlier_release() {
+        assert_eq!(in_phase(Phase::Copying).served_by("old"), SlotSet::all());
+        assert!(in_phase(Phase::Copying).apply(Change::Activate(7), "new").is_err());
+        let frozen = in_phase(Phase::Frozen);
         assert_eq!(frozen.served_by("old").to_string(), "0-99");
         assert!(frozen.served_by("new").is_empty());
-        let (parent, child) = (after(&steps), frozen.apply(Change::Activate(7), "new"));
-        let child = child.expect("allowed");
+        let parent = in_phase(Phase::HandedOver(9));
+        let child = frozen.apply(Change::Activate(7), "new").expect("allowed");
         assert_eq!((parent.id(), parent.epoch, child.id(), child.epoch), (0, 1, 100, 1));
         assert_eq!(child.served_by("new"), SlotSet::all().without(&parent.served_by("old")));
         assert!(parent.apply(Change::Abort, "old").is_err());
@@ -485,33 +491,26 @@ mod tests {
     }
 
     #[test]
-    fn an_aborted_split_hands_nothing_over() {
-        let aborted = after(&[Change::Plan(split("1")), Change::Freeze(7), Change::Abort]);
+    fn a_frozen_split_is_undone_by_an_abort() {
+        let frozen = in_phase(Phase::Frozen);
+        assert!(frozen.apply(Change::Finish(7), "old").is_err());
+        let aborted = frozen.apply(Change::Abort, "old").expect("allowed");
         assert_eq!(aborted.served_by("old"), SlotSet::all());
-        for late in [Change::HandOver(7, 9), Change::Freeze(7)] {
-            assert!(aborted.apply(late, "old").is_err());
-        }
+        let undone = Record { family: 7, ..Record::default() };
+        assert_eq!(aborted.apply(Change::Finish(7), "old"), Ok(undone));
     }
 
     #[test]
     fn a_step_of_the_trim_keeps_a_rate_that_has_changed_meanwhile() {
-        let mut steps = vec![Change::Plan(split("100")), Change::TrimRate(8), Change::Freeze(7)];
-        let rate = |record: Record| record.trim.map(|trim| trim.keys_per_second);
-        assert_eq!(after(&steps).apply(Change::Activate(7), "new").map(rate), Ok(Some(8)));
-        steps.extend([Change::HandOver(7, 9), Change::TrimRate(0)]);
-        steps.push(Change::Trimmed(Some(Trim { keys_per_second: 8, ..Trim::default() })));
-        assert_eq!(rate(after(&steps)), Some(0));
-    }
-
-    #[test]
-    fn a_plan_whose_outcome_was_unknown_can_be_repeated() {
-        let steps = [Change::Plan(split("100")), Change::Freeze(7), Change::Plan(split("100"))];
-        assert_eq!(after(&steps), after(&steps[..2]));
+        let trimming = in_phase(Phase::HandedOver(9));
+        let slower = trimming.apply(Change::TrimRate(8), "old").expect("allowed");
+        let later = slower.apply(Change::Trimmed(trimming.trim), "old").expect("allowed");
+        assert_eq!(later.trim.map(|trim| trim.keys_per_second), Some(8));
     }
 
     #[test]
     fn a_lost_handover_is_resumed_if_the_new_group_may_not_have_its_slots_yet() {
-        let frozen = after(&[Change::Plan(split("100-16383")), Change::Freeze(7)]);
+        let frozen = in_phase(Phase::Frozen);
         let entry =
             |slots: &str, cluster| Group::of_split(1, slots.parse().expect("slots"), cluster);
         let phase = |map: &Map| Some(frozen.corrected_by(map)?.split?.phase);
@@ -524,18 +523,11 @@ mod tests {
     }
 
     #[test]
-    fn a_group_keeps_its_lowest_slot() {
-        let refusal = Record::default().apply(Change::Plan(split("0-5")), "old");
-        assert!(refusal.is_err_and(|why| why.contains("slot 0 cannot move")));
-    }
-
-    #[test]
     fn only_an_earlier_store_with_a_group_s_slots_can_replace_it() {
-        let steps = [Change::Plan(split("100-16383")), Change::Freeze(7), Change::HandOver(7, 9)];
         let earlier = Record { family: 7, ..Record::default() };
-        let (parent, mut map) = (after(&steps), Map::default());
+        let (parent, mut map) = (in_phase(Phase::HandedOver(9)), Map::default());
         let members = vec![Member { name: "b".into(), ..Member::default() }];
-        let (slots, leader) = (split("100-16383").slots, "b".into());
+        let (slots, leader) = (MOVED.parse().expect("slots"), "b".into());
         let child =
             Group { generation: 1, version: 1, leader, members, ..Group::of_split(1, slots, 9) };
         map.take_over(7, child.clone());
@@ -547,7 +539,6 @@ mod tests {
         for record in [parent.clone(), unrelated, Record::replacing(7, &child)] {
             assert_eq!(replaced(&record, "b"), None);
         }
-        assert_eq!(parent.children, [(100, 7)]);
         assert_eq!(Record::decode(&parent.encode()), Some(parent));
     }
 }

@@ -1,133 +1,138 @@
-//! Derives the next step of a split from the parent's committed record and what its leader sees.
-//! It needs no other state, so any later leader continues where an earlier one has stopped.
+//! A split is a move to a group that is added for it. No map has that group until it has all data,
+//! so clients do not depend on its nodes during the copy, and an aborted split leaves its ID free.
 
-use crate::record::{Change, Node, Phase, Split};
+use ferric_fields::{Reader, Writer};
 
-/// What a node of the new group has answered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NodeState {
-    /// Nothing.
-    Unreachable,
-    /// It has no data, and the parent has no member with its ID.
-    Blank,
-    /// It is a learner of the parent, and lacks data.
-    Copying,
-    /// It is a learner that has nearly all frames.
-    CaughtUp,
-    /// It has left the parent for the cluster with this tag.
-    Elsewhere {
-        /// That tag.
-        cluster: u64,
-        /// It leads that cluster, and has committed a frame of its own.
-        leads: bool,
-        /// Its group has committed that it owns the slots.
-        is_active: bool,
-    },
+use crate::map::{GroupId, Map};
+use crate::moves::{Move, MoveId};
+use crate::record::{Node, Record};
+use crate::slots::SlotSet;
+
+/// The target of a split, which the source's leader adds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NewGroup {
+    /// Its members.
+    pub nodes: Vec<Node>,
+    /// See [`crate::Trim::keys_per_second`].
+    pub trim_rate: u64,
+    /// The tag of the cluster that has planned the split. A restored copy has another one, and
+    /// must leave those nodes alone.
+    pub source_cluster: u64,
 }
 
-/// One node of the new group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct NodeReport {
-    /// The parent has a member with its name.
-    pub is_member: bool,
-    /// Its answer.
-    pub state: NodeState,
-}
+impl NewGroup {
+    pub(crate) fn write(&self, out: &mut Writer) {
+        out.list(&self.nodes, |out, node| node.write(out));
+        out.number(self.trim_rate).number(self.source_cluster);
+    }
 
-/// What the parent's leader sees.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Observed {
-    /// A membership change is in progress.
-    pub is_changing: bool,
-    /// The tag of the new group's cluster, once the fork is committed.
-    pub fork: Option<u64>,
-    /// In the order of [`Split::nodes`].
-    pub nodes: Vec<NodeReport>,
-}
-
-/// What the parent's leader does next. A step may fail, and be repeated.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
-    /// Add this node as a learner.
-    Add(Node),
-    /// Add this node in place of the learner that had its name.
-    Replace(Node),
-    /// Commit a change of the record.
-    Commit(Change),
-    /// Append the frame at which the new nodes leave.
-    Fork,
-    /// Have this node, the new group's leader, commit [`Change::Activate`].
-    Activate(Node),
-    /// Remove this learner.
-    Remove(Node),
-    /// Wait, for this reason.
-    Wait(String),
-}
-
-/// The next step of a split, which must come from a committed record.
-pub(crate) fn next_step(split: &Split, observed: &Observed) -> Step {
-    let find = |wanted: &dyn Fn(&NodeReport) -> bool| {
-        let mut nodes = split.nodes.iter().zip(&observed.nodes);
-        nodes.find(|(_, report)| wanted(report)).map(|(node, report)| (node.clone(), *report))
-    };
-    let leader_of = |tag: u64| {
-        find(
-            &|it| matches!(it.state, NodeState::Elsewhere { cluster, leads: true, .. } if cluster == tag),
-        )
-    };
-    let changing = || Step::Wait("waiting for a membership change to commit".into());
-    let electing = || Step::Wait("waiting for the new group to elect a leader".into());
-    match split.phase {
-        Phase::Copying if observed.is_changing => changing(),
-        Phase::Copying => {
-            let lagging = find(&|it| it.state == NodeState::Blank)
-                .or_else(|| find(&|it| it.state != NodeState::CaughtUp));
-            lagging.map_or(Step::Commit(Change::Freeze(split.id)), copy_to)
-        }
-        Phase::Frozen => match observed.fork {
-            None => Step::Fork,
-            Some(tag) if leader_of(tag).is_some() => Step::Commit(Change::HandOver(split.id, tag)),
-            Some(_) => electing(),
-        },
-        Phase::HandedOver(tag) => {
-            // A forced recovery gives the new group another tag, and it still needs its slots.
-            let is_active =
-                |it: &NodeReport| matches!(it.state, NodeState::Elsewhere { is_active: true, .. });
-            let leads =
-                |it: &NodeReport| matches!(it.state, NodeState::Elsewhere { leads: true, .. });
-            if find(&is_active).is_none() {
-                let leader = leader_of(tag).or_else(|| find(&leads));
-                return leader.map_or_else(electing, |(node, _)| Step::Activate(node));
-            }
-            let needs_fork = |it: &NodeReport| {
-                !matches!(it.state, NodeState::Elsewhere { .. } | NodeState::Blank)
-            };
-            match (find(&|it| it.is_member && !needs_fork(it)), find(&|it| it.is_member)) {
-                _ if observed.is_changing => changing(),
-                (Some((node, _)), _) => Step::Remove(node),
-                (None, Some((Node { name, .. }, _))) => Step::Wait(format!(
-                    "waiting for {name} to join the new group; if it is lost, run `cluster remove \
-                     {name}` in the old group and `cluster replace {name}` in the new one"
-                )),
-                (None, None) => Step::Commit(Change::Finish(split.id)),
-            }
-        }
-        Phase::Aborting if observed.is_changing => changing(),
-        Phase::Aborting => find(&|it| it.is_member)
-            .map_or(Step::Commit(Change::Finish(split.id)), |(node, _)| Step::Remove(node)),
+    pub(crate) fn read(input: &mut Reader<'_>) -> Option<NewGroup> {
+        let nodes = input.list(Node::read)?;
+        Some(NewGroup { nodes, trim_rate: input.number()?, source_cluster: input.number()? })
     }
 }
 
-fn copy_to((node, report): (Node, NodeReport)) -> Step {
-    let name = &node.name;
-    match report.state {
-        NodeState::Blank if report.is_member => Step::Replace(node),
-        NodeState::Blank => Step::Add(node),
-        NodeState::Unreachable => Step::Wait(format!("cannot reach {name} at {}", node.address)),
-        NodeState::Elsewhere { .. } => Step::Wait(format!(
-            "{name} belongs to another cluster or group; abort the split, unless that data is not \
-             needed and {name} can start with an empty data directory"
-        )),
-        NodeState::Copying | NodeState::CaughtUp => Step::Wait(format!("copying to {name}")),
+impl Move {
+    /// The move of a split with this random number. The lowest slot is the new group's ID.
+    pub fn of_split(number: u64, slots: SlotSet, new_group: NewGroup) -> Move {
+        Move {
+            id: MoveId { number, attempt: 0 },
+            target: slots.first().unwrap_or(0),
+            slots,
+            new_group: Some(new_group),
+            ..Move::default()
+        }
+    }
+}
+
+impl Record {
+    /// Whether this is the new group of a split, and has never had all of its data.
+    pub fn is_provisional(&self) -> bool {
+        self.epoch == 0 && self.id != 0
+    }
+
+    /// The first record of the group that this one's split needs, until the handover.
+    pub fn of_new_group(&self) -> Option<Record> {
+        let outgoing = self.outgoing.as_ref().filter(|it| it.new_group.is_some())?;
+        let added = Record::of_added_group(self.family, outgoing.target, outgoing.id.number);
+        (!outgoing.is_handed_over()).then_some(Record { epoch: 0, ..added })
+    }
+
+    /// Whether a group has this ID, has had it, or is about to get it.
+    pub fn is_id_used(&self, id: GroupId, map: &Map) -> bool {
+        id == self.id
+            || map.has_id(id)
+            || self.children.iter().any(|(child, _)| *child == id)
+            || self.outgoing.as_ref().is_some_and(|outgoing| outgoing.target == id)
+    }
+
+    pub(crate) fn check_split(&self, planned: &Move, new_group: &NewGroup) -> Result<(), String> {
+        let id = self.id;
+        let mut names: Vec<&str> = new_group.nodes.iter().map(|node| node.name.as_str()).collect();
+        names.sort_unstable();
+        Err(if planned.slots.contains(id) {
+            format!(
+                "a split leaves a group its own number, so slot {id} cannot move; move the others"
+            )
+        } else if planned.slots.is_empty() || names.is_empty() || planned.id.number == 0 {
+            "a new group needs slots and nodes".into()
+        } else if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
+            format!("{} is named twice", pair[0])
+        } else {
+            return Ok(());
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::moves::{Incoming, MoveChange, Seal};
+    use crate::record::Change;
+
+    const ID: MoveId = MoveId { number: 7, attempt: 0 };
+
+    fn after(record: &Record, change: MoveChange) -> Record {
+        record.apply(Change::Move(change), "old").expect("allowed")
+    }
+
+    fn plan(slots: &str) -> MoveChange {
+        let nodes = vec![Node { name: "new".into(), address: "host:1".into() }];
+        let new_group = NewGroup { nodes, trim_rate: 5, source_cluster: 9 };
+        MoveChange::Plan(Move::of_split(ID.number, slots.parse().expect("slots"), new_group))
+    }
+
+    #[test]
+    fn a_split_takes_its_id_for_good_only_at_the_handover() {
+        let planned = after(&Record::default(), plan("1-99"));
+        assert_eq!(Record::decode(&planned.encode()).as_ref(), Some(&planned));
+        assert_eq!(planned.unused_id(&Map::default()), Some(2));
+        let aborted = after(&planned, MoveChange::Abort);
+        assert_eq!(aborted, Record { family: 7, ..Record::default() });
+
+        let seal = Seal { epoch: 1, handovers: 0, slots: SlotSet::default(), feed_cursor: vec![] };
+        let given = after(&planned, MoveChange::HandOver(ID, seal));
+        assert_eq!(given.of_new_group(), None);
+        let faster = given.apply(Change::TrimRate(8), "old").expect("allowed");
+        let finished = after(&faster, MoveChange::Finish(ID));
+        assert_eq!(finished.children, [(1, 7)]);
+        assert_eq!(finished.trim.map(|trim| trim.keys_per_second), Some(8));
+    }
+
+    #[test]
+    fn a_new_group_takes_only_the_slots_of_its_own_split() {
+        let new = after(&Record::default(), plan("100")).of_new_group().expect("a split");
+        let slots: SlotSet = "100".parse().expect("slots");
+        let accept = |id| MoveChange::Accept(Incoming { id, slots: slots.clone(), source: 0 });
+        assert!(new.apply(Change::Move(accept(MoveId::default())), "new").is_err());
+        let receiving = after(&new, accept(ID));
+        assert!(receiving.is_provisional());
+        assert!(!after(&receiving, MoveChange::Seal(ID)).is_provisional());
+    }
+
+    #[test]
+    fn a_group_keeps_the_slot_of_its_id() {
+        let refusal = Record::default().apply(Change::Move(plan("0-5")), "old");
+        assert!(refusal.is_err_and(|why| why.contains("slot 0 cannot move")));
     }
 }

@@ -6,9 +6,7 @@ use ferric_consensus::{Change, Members};
 use super::peers::KnownPeer;
 use super::{ELECTION_TICKS, Environment, Machine};
 use crate::bootstrap;
-use crate::configuration::{
-    Entry, Fork, MAX_NAME, MAX_NODES, Membership, Roster, THIRD_VERSION, VERSION, fork_id,
-};
+use crate::configuration::{Entry, MAX_NAME, MAX_NODES, Membership, Roster, VERSION};
 use crate::event::{Command, Refusal};
 
 type Outcome<T = ()> = Result<T, Refusal>;
@@ -20,7 +18,6 @@ struct Plan {
     voters: Vec<u64>,
     learners: Vec<u64>,
     removed: Vec<u64>,
-    fork: Option<Fork>,
 }
 
 fn invalid<T>(reason: impl Into<String>) -> Outcome<T> {
@@ -39,7 +36,7 @@ impl<E: Environment> Machine<E> {
                 self.allow_bootstrap();
                 return Ok(());
             }
-            Command::Found(names) => return self.found(names).or_else(invalid),
+            Command::Found(nodes) => return self.found(nodes).or_else(invalid),
             Command::AcceptCopy => return self.accept_copy(),
             _ if self.leading().is_none() => return not_yet("this node is not the leader"),
             Command::Transfer(name) => return self.transfer(name.as_deref()),
@@ -58,18 +55,15 @@ impl<E: Environment> Machine<E> {
             Command::Replace(name) => self.plan_replacement(name)?,
             Command::Promote(name) => self.plan_promotion(name)?,
             Command::Remove(name) => self.plan_removal(name)?,
-            Command::Fork(_) if self.fork().is_some() => return Ok(()),
-            Command::Fork(names) => self.plan_fork(names)?,
         };
         self.check_majority(&plan)?;
-        let Plan { added, voters, learners, removed, fork } = plan;
+        let Plan { added, voters, learners, removed } = plan;
         let nodes: Vec<Entry> = self.roster().iter().cloned().chain(added).collect();
         if nodes.len() > MAX_NODES + 1 {
             return invalid(format!("a cluster has at most {MAX_NODES} nodes"));
         }
         let version = if command == Command::Finalize { VERSION } else { self.version() };
-        let fork = fork.or_else(|| self.fork().cloned());
-        let context = Roster { version, nodes, fork }.encode();
+        let context = Roster { version, nodes }.encode();
         let change = Change::Begin { voters, learners, removed, context };
         if let Some(Err(reason)) = self.leading().map(|open| open.set.can_change(&change)) {
             return not_yet(reason.to_string());
@@ -144,9 +138,6 @@ impl<E: Environment> Machine<E> {
         let (removed, voters): (Vec<u64>, Vec<u64>) = ids.partition(|id| members.votes(*id));
         match voters[..] {
             [] => invalid(format!("{name} is already a voter")),
-            [id] if self.fork().is_some_and(|fork| fork.voters.contains(&id)) => {
-                invalid(format!("{name} is leaving for a new group"))
-            }
             [id] if self.is_caught_up(id) => Ok(Plan { voters, removed, ..Plan::default() }),
             _ => not_yet(format!("{name} has not caught up")),
         }
@@ -158,27 +149,6 @@ impl<E: Environment> Machine<E> {
             return invalid(format!("{name} is the leader; transfer leadership first"));
         }
         Ok(Plan { removed, ..Plan::default() })
-    }
-
-    /// A change that keeps the members, and names the learners that leave at its frame.
-    fn plan_fork(&mut self, names: &[String]) -> Outcome<Plan> {
-        if self.version() < THIRD_VERSION {
-            return invalid("a group cannot be split yet; run `cluster finalize`");
-        }
-        let members = &self.member.member().members;
-        let learner = |name: &String| match self.named(name)?[..] {
-            [node] if !members.votes(node.id) => Ok(node.id),
-            _ => invalid(format!("{name} is not a learner")),
-        };
-        let mut voters = names.iter().map(learner).collect::<Outcome<Vec<u64>>>()?;
-        voters.sort_unstable();
-        voters.dedup();
-        if voters.is_empty() {
-            return invalid("a new group needs nodes");
-        }
-        let cluster = fork_id(self.member.member().cluster, self.new_cluster_id());
-        let fork = Some(Fork { cluster, voters });
-        Ok(Plan { voters: vec![self.id()], fork, ..Plan::default() })
     }
 
     /// A change that keeps the members, and only carries the new cluster version.
@@ -305,7 +275,7 @@ impl<E: Environment> Machine<E> {
         let identity = self.membership.as_ref().map(|membership| membership.identity);
         let identity = identity.unwrap_or_else(|| bootstrap::identity(member.cluster));
         let nodes = vec![Entry { id: own.node, name: own.name, address: own.address }];
-        let membership = Membership::new(identity, Roster { version: VERSION, nodes, fork: None });
+        let membership = Membership::new(identity, Roster { version: VERSION, nodes });
         let extension = Membership { is_seeding: true, ..membership }.encode();
         let members = Members::voting(&[own.node]);
         // The operator accepts what the store lacks now, but not what it may lose before it

@@ -75,9 +75,6 @@ pub trait Store {
     /// [`crate::Event::Prepared`]. From then on the store seals frames of its own.
     fn lead(&mut self, term: u32);
 
-    /// The log continues in a new cluster, whose ID has been published.
-    fn fork(&mut self) {}
-
     /// Seals a frame soon, even if no client writes.
     fn force_frame(&mut self);
 

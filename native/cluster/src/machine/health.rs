@@ -7,7 +7,6 @@ use ferric_consensus::{Disk, ReplicaSet, Trust};
 
 use super::peers::KnownPeer;
 use super::{Environment, Machine, OpenStore, Peer, Store};
-use crate::configuration::tag_of;
 use crate::replicas::Replica;
 use crate::status::{MemberStatus, NodeRole, PeerStatus, ReplicaStatus};
 
@@ -82,7 +81,6 @@ impl<E: Environment> Machine<E> {
         (status.peers, status.problem, status.disk) = (peers, problem, self.logged.disk);
         (status.members, status.is_changing) =
             (members.collect(), !self.is_removed() && self.is_changing());
-        status.fork = self.fork().map(|fork| tag_of(fork.cluster));
         status.is_copy = self.origin.trust == Trust::Copied;
         status.can_vote = !status.is_copy
             && (self.open.as_ref())

@@ -147,21 +147,25 @@ impl<E: Environment> Machine<E> {
     }
 
     /// See [`crate::Command::Found`]. The node goes on by itself if some are not ready yet.
-    pub(super) fn found(&mut self, names: &[String]) -> Result<(), String> {
+    pub(super) fn found(&mut self, founders: &[(String, Option<String>)]) -> Result<(), String> {
         if self.member.member().cluster != 0 {
             return Ok(());
         }
-        let Settings { io, dir, nodes, .. } = &self.settings;
-        if let Some(name) = names.iter().find(|name| nodes.iter().all(|it| it.0 != **name)) {
-            return Err(format!("its FERRICSTORE_CLUSTER_NODES does not list {name}"));
+        let Settings { io, dir, nodes, .. } = &mut self.settings;
+        for (name, address) in founders {
+            if nodes.iter().all(|(listed, _)| listed != name) {
+                let unlisted = || format!("its FERRICSTORE_CLUSTER_NODES does not list {name}");
+                nodes.push((name.clone(), address.clone().ok_or_else(unlisted)?));
+            }
         }
         if self.seed.is_none() {
             let seed = Seed::find(&**io, dir).map_err(|error| error.to_string())?;
             self.seed = Some(seed.ok_or("its data directory has no store")?);
         }
-        let mut names = names.to_vec();
+        let mut names: Vec<String> = founders.iter().map(|(name, _)| name.clone()).collect();
         names.sort_unstable();
         self.founders = Some(names);
+        self.update_peers(self.env.now_ms());
         self.publish_configuration();
         self.bootstrap();
         Ok(())
@@ -208,7 +212,7 @@ impl<E: Environment> Machine<E> {
             address: address.clone(),
         });
         let version = own.nodes.iter().map(|name| hello(name).version).fold(VERSION, u32::min);
-        let roster = Roster { version, nodes: nodes.collect(), fork: None };
+        let roster = Roster { version, nodes: nodes.collect() };
         let mut ids: Vec<u64> = roster.nodes.iter().map(|node| node.id).collect();
         ids.sort_unstable();
         if ids.windows(2).any(|pair| pair[0] == pair[1]) {

@@ -5,7 +5,6 @@ mod barriers;
 mod commands;
 mod divergence;
 mod environment;
-mod fork;
 mod hard_state;
 mod health;
 mod joining;
@@ -131,7 +130,6 @@ impl<E: Environment> Machine<E> {
         if !self.is_removed() || now < self.needed_until {
             self.step(|set| Some(set.tick(now)));
         }
-        self.leave_at_fork();
         self.expire_barriers(now);
         self.lower_promise(now);
         self.record_witnessed(now);
@@ -154,7 +152,6 @@ impl<E: Environment> Machine<E> {
             Event::HandshakeDone(hello) => self.handle_hello(*hello),
             Event::Message(received) => {
                 self.receive(*received);
-                self.leave_at_fork();
                 self.publish_replicas(self.env.now_ms());
             }
             Event::ConfirmationWanted => self.begin_confirmation(),
@@ -163,7 +160,6 @@ impl<E: Environment> Machine<E> {
             Event::Sealed(frame) => self.sealed(frame),
             Event::Written(number, term) => {
                 self.written(FrameId { number, term: term.into() });
-                self.leave_at_fork();
             }
             Event::Prepared(term) => {
                 if let Some(open) = &mut self.open {

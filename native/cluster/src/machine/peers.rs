@@ -19,8 +19,6 @@ const NEEDED_ELECTIONS: u64 = 10;
 pub(super) struct KnownPeer {
     pub hello: Hello,
     handshake_at: u64,
-    /// Since when it has been repeating its handshake as a node of the same cluster.
-    repeats_since: u64,
     /// When its last message arrived. Handshakes do not count: they do not prove that it receives
     /// this node's messages.
     pub last_contact: u64,
@@ -32,12 +30,6 @@ impl KnownPeer {
     /// Whether it is running without a cluster.
     pub(super) fn is_blank(&self, now: u64) -> bool {
         self.hello.cluster == 0 && now < self.handshake_at + BLANK_TIMEOUT_MS
-    }
-
-    /// For how long it has been running in its cluster, if that is not this node's.
-    pub(super) fn foreign_for_ms(&self, now: u64) -> u64 {
-        let is_running = now < self.handshake_at + BLANK_TIMEOUT_MS;
-        if is_running { self.handshake_at - self.repeats_since } else { 0 }
     }
 }
 
@@ -65,12 +57,7 @@ impl<E: Environment> Machine<E> {
         let before = self.known.get(&hello.name).filter(|it| it.hello.node == hello.node);
         let last_contact = before.map_or(now, |known| known.last_contact);
         let is_disconnected = before.is_some_and(|known| known.is_disconnected);
-        let repeated = before.filter(|known| {
-            known.hello.cluster == hello.cluster && now < known.handshake_at + BLANK_TIMEOUT_MS
-        });
-        let repeats_since = repeated.map_or(now, |known| known.repeats_since);
-        let known =
-            KnownPeer { hello, handshake_at: now, repeats_since, last_contact, is_disconnected };
+        let known = KnownPeer { hello, handshake_at: now, last_contact, is_disconnected };
         self.known.insert(known.hello.name.clone(), known);
         self.bootstrap();
     }

@@ -12,9 +12,6 @@ use crate::replicas::Replicas;
 use crate::status::Status;
 use crate::warnings::Warnings;
 
-/// How long the members of a forked cluster may take to notice the fork.
-const FORKING_MS: u64 = 2000;
-
 /// How the node's store is to be opened.
 #[derive(Clone, Debug, Default)]
 pub struct OpenPlan {
@@ -42,8 +39,6 @@ pub struct PublishedState {
     pub(super) awaits_second_voter: AtomicBool,
     /// See [`tag_of`](crate::configuration::tag_of).
     pub(super) tag: AtomicU64,
-    /// When this node left its cluster for a forked one, or 0.
-    pub(super) forked_at: AtomicU64,
     /// This node's hello message.
     pub own: RwLock<Hello>,
     /// The name of the store's directory.
@@ -107,12 +102,6 @@ impl PublishedState {
     /// The [tag](crate::configuration::tag_of) of the node's cluster.
     pub fn tag(&self) -> u64 {
         self.tag.load(Ordering::Acquire)
-    }
-
-    /// Whether this node has just joined a forked cluster, so that its peers may not have yet.
-    pub(crate) fn is_forking(&self, now: u64) -> bool {
-        let forked_at = self.forked_at.load(Ordering::Relaxed);
-        forked_at != 0 && now < forked_at + FORKING_MS
     }
 
     /// The disk format that the cluster version allows.

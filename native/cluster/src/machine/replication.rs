@@ -78,8 +78,7 @@ impl<E: Environment> Machine<E> {
     }
 
     pub(super) fn receive(&mut self, received: Received) {
-        let Received { cluster, mut message, frames: mut bytes, charge } = received;
-        self.stop_at_fork(&mut message, &mut bytes);
+        let Received { cluster, message, frames: mut bytes, charge } = received;
         // A connection can outlast a forced recovery, which makes a new cluster.
         let is_current = cluster == self.member.member().cluster;
         let now = self.env.now_ms();

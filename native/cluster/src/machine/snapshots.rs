@@ -7,7 +7,7 @@ use ferric_consensus::{Frame, FrameId};
 
 use super::peers::KnownPeer;
 use super::{Environment, Machine, Store};
-use crate::configuration::{Configuration, is_fork_of};
+use crate::configuration::Configuration;
 use crate::event::Snapshot;
 use crate::seed;
 use crate::status::NodeRole;
@@ -32,9 +32,7 @@ impl<E: Environment> Machine<E> {
         let now = self.env.now_ms();
         let is_obstacle =
             |it: &OutgoingSnapshot| it.outcome.is_none() || it.to == to && self.awaits(it, now);
-        // A snapshot would take a learner past its fork frame.
-        let is_leaving = self.fork().is_some_and(|fork| fork.voters.contains(&to));
-        if is_leaving || self.sending.iter().any(is_obstacle) {
+        if self.sending.iter().any(is_obstacle) {
             return;
         }
         let Some(KnownPeer { hello, .. }) = self.known_by_id(to) else { return };
@@ -90,16 +88,15 @@ impl<E: Environment> Machine<E> {
         });
     }
 
-    /// A node that is blank or has missed the fork exchanges no Raft messages with this cluster, so
-    /// Raft never asks for its snapshot.
+    /// A node that is blank exchanges no Raft messages, so Raft never asks for its snapshot.
     pub(super) fn send_snapshots_to_new_members(&mut self, now: u64) {
         let member = self.member.member();
         // A blank voter takes the current term from the snapshot's last frame.
         let leading = self.leading().filter(|open| open.set.applied().term == open.set.term());
         let Some(membership) = leading.and(self.membership.as_ref()) else { return };
-        let is_outside = |known: &&KnownPeer| known.is_blank(now) || self.missed_fork(known, now);
+        let is_blank = |known: &&KnownPeer| known.is_blank(now);
         let joining =
-            self.known.values().filter(is_outside).map(|known| known.hello.node).filter(|id| {
+            self.known.values().filter(is_blank).map(|known| known.hello.node).filter(|id| {
                 member.members.contains(*id)
                     && !Configuration::of(member, membership).is_initial_for(*id)
                     && self.sending.iter().all(|sending| sending.to != *id)
@@ -125,18 +122,8 @@ impl<E: Environment> Machine<E> {
     pub(super) fn install_snapshot(&mut self, snapshot: Snapshot) -> bool {
         let Snapshot { last, store, header } = snapshot;
         let sent = Configuration::decode(&header);
-        if sent.as_ref().is_some_and(|sent| sent.membership.roster.forks(self.id())) {
-            // It may reach beyond the fork frame.
-            return false;
-        }
-        let cluster = self.member.member().cluster;
-        let (is_blank, is_fork) =
-            (cluster == 0, sent.as_ref().is_some_and(|sent| is_fork_of(sent.cluster, cluster)));
-        let member = match sent {
-            Some(sent) if is_fork => self.joined_fork(last, sent),
-            sent if is_blank => self.joined(last, sent),
-            sent => self.updated(last, sent),
-        };
+        let is_blank = self.member.member().cluster == 0;
+        let member = if is_blank { self.joined(last, sent) } else { self.updated(last, sent) };
         let Some(member) = member else { return false };
         if let Err(error) = self.write_member(Member { store: store.into(), stamp: 0, ..member }) {
             self.published.is_store_uncertain.store(true, Ordering::Release);
@@ -149,9 +136,6 @@ impl<E: Environment> Machine<E> {
         }
         log::info!("installing a snapshot that reaches frame {}", last.number);
         self.repair.note_replaced();
-        if is_fork {
-            self.leave_old_cluster();
-        }
         if is_blank {
             self.bootstrap();
         } else {

@@ -1,7 +1,6 @@
 //! Three nodes in one process, with real stores on simulated disks and real sockets.
 
 mod faults;
-mod fork;
 mod histories;
 mod membership;
 mod repair;

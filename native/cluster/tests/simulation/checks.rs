@@ -25,12 +25,10 @@ pub struct Reply {
     pub at_least: u64,
 }
 
-/// The history of one cluster. A forced recovery or a fork starts a new one.
+/// The history of one cluster. A forced recovery starts a new one.
 #[derive(Default)]
 pub struct History {
     pub cluster: u128,
-    /// The history in which its log began.
-    pub parent: Option<usize>,
     /// Nodes have been rolled back so that frames may be lost. Nothing is checked here any more.
     pub may_branch: bool,
     /// The IDs of the nodes that have been rolled back as a whole.

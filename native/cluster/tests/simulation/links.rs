@@ -11,9 +11,6 @@ use crate::world::{Due, World};
 
 /// Time between two attempts to connect.
 const DIAL_MS: u64 = 200;
-/// The same after a fork, and how many attempts are made at that interval.
-const FORK_DIAL_MS: u64 = 10;
-const FORK_DIALS: u32 = 20;
 /// Where a packet has its flags, and some of them.
 const FLAGS_AT: usize = wire::HEADER - 1;
 const FLAGS_OF_OLD_RELEASES: u8 = 0x0f;
@@ -36,21 +33,6 @@ pub struct Envelope {
 impl World {
     pub fn dial(&mut self, at: usize) -> Outcome {
         self.plan(at, DIAL_MS, Due::Dial);
-        self.connect(at)
-    }
-
-    /// A node that has forked drops its links, which belong to the old cluster.
-    pub fn reconnect_after_fork(&mut self, at: usize) {
-        if let Some(process) = &mut self.nodes[at].process {
-            process.connections.fill(None);
-        }
-        self.plan(at, 1, Due::Redial(FORK_DIALS));
-    }
-
-    pub fn redial(&mut self, at: usize, attempts: u32) -> Outcome {
-        if attempts > 1 {
-            self.plan(at, FORK_DIAL_MS, Due::Redial(attempts - 1));
-        }
         self.connect(at)
     }
 

@@ -332,11 +332,7 @@ impl World {
         let Some(process) = &mut self.nodes[at].process else { return Ok(()) };
         let spare = process.spare_store();
         let has_jobs = process.store.as_ref().is_some_and(|it| !it.borrow().jobs.is_empty());
-        let has_forked = |it: &Rc<RefCell<Store>>| std::mem::take(&mut it.borrow_mut().has_forked);
         let outputs = std::mem::take(&mut process.machine.environment().outputs);
-        if process.store.as_ref().is_some_and(has_forked) {
-            self.reconnect_after_fork(at);
-        }
         for output in outputs {
             match output {
                 Output::Send(to, message) => self.send(at, to, &message)?,
@@ -520,13 +516,6 @@ impl World {
         }
         let history = self.history_of(at, cluster, is_seeded.then_some(frame))?;
         let record = &mut self.nodes[at].record;
-        if self.journal.is_some()
-            && record.history != Some(history)
-            && record.synced.number != frame
-        {
-            // A snapshot of a forked cluster replaces a log whose terms say nothing there.
-            record.synced = FrameId::default();
-        }
         (record.history, record.members_of) = (Some(history), frame);
         self.histories[history].configure(frame, members, roster)
     }
@@ -540,10 +529,10 @@ impl World {
         let history = match record.history {
             Some(old) => {
                 self.summary.recoveries += 1;
-                let mut history = self.histories[old].fork(cluster, record.commit);
-                history.parent = Some(old);
-                history
+                self.histories[old].fork(cluster, record.commit)
             }
+            // An added group.
+            None if self.journal.is_some() && seed_end.is_some() => History::new(cluster),
             None => {
                 let initial_nodes = &self.nodes[..self.scenario.initial_nodes];
                 let members = initial_nodes.iter().filter(|node| node.record.history.is_some());

@@ -24,10 +24,14 @@ pub fn write_seed(disk: &mut Disk, kind: Kind) {
     if kind == Kind::Real {
         return real::write_seed(&disk.io, seed_writes());
     }
+    write_model_seed(disk, seed_writes());
+}
+
+pub fn write_model_seed(disk: &mut Disk, writes: impl Iterator<Item = Write>) {
     let dir = Path::new(DIR);
     disk.io.create_dir(dir).unwrap();
     let manifest = disk.io.open(&dir.join(MANIFEST), OpenMode::Create).unwrap();
     manifest.write_durable(&Identity::new(1, 2, SEGMENT_SHIFT).to_bytes(), 0).unwrap();
     disk.io.sync_dir(dir).unwrap();
-    disk.logs.insert(dir.to_owned(), Rc::new(RefCell::new(Log::of(seed_writes()))));
+    disk.logs.insert(dir.to_owned(), Rc::new(RefCell::new(Log::of(writes))));
 }

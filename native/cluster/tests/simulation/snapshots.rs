@@ -2,7 +2,7 @@
 
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 
-use ferric_cluster::configuration::{SECOND_VERSION, is_fork_of};
+use ferric_cluster::configuration::SECOND_VERSION;
 use ferric_cluster::{Event, Snapshot};
 use ferric_consensus::FrameId;
 
@@ -110,10 +110,6 @@ impl World {
                 transfer.start_count = self.nodes[to].start_count;
                 match self.handshake(at, to)? {
                     Some((own, other)) if own == other || other == 0 && transfer.has_header => {
-                        Stage::BackingUp
-                    }
-                    Some((own, other)) if is_fork_of(own, other) => {
-                        self.summary.fork_snapshots += 1;
                         Stage::BackingUp
                     }
                     _ => failed,

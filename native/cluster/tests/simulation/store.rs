@@ -102,8 +102,6 @@ pub struct Store {
     /// A term in which the node has begun to lead, until that has been checked.
     pub elected: Option<u64>,
     pub is_prepared: bool,
-    /// The node has just left its cluster for a forked one.
-    pub has_forked: bool,
     /// The disk of a model is full. A real store finds that out by itself.
     pub is_full: bool,
     /// Each waits for a position, and for the confirmation of a ticket.
@@ -131,7 +129,6 @@ impl Store {
             checked: number,
             elected: None,
             is_prepared: false,
-            has_forked: false,
             is_full: false,
             replies: Vec::new(),
             tickets: [0; 3],
@@ -204,13 +201,8 @@ impl machine::Store for Handle {
     fn append(&mut self, frames: Vec<u8>, _: BacklogCharge) {
         self.change(|store| {
             let last = store.last().number;
-            // A node that is about to fork takes only the beginning of a message.
-            let mut left = Some(frames.len() as u64);
             let new = store.arriving.iter().filter(|frame| frame.id.number > last);
-            store.frames.extend(new.take_while(|frame| {
-                left = left.and_then(|left| left.checked_sub(frame.len));
-                left.is_some()
-            }));
+            store.frames.extend(new);
             store.jobs.push_back(Job::Receive(frames));
         });
     }
@@ -220,10 +212,6 @@ impl machine::Store for Handle {
             store.elected = Some(term.into());
             store.jobs.push_back(Job::Lead(term));
         });
-    }
-
-    fn fork(&mut self) {
-        self.change(|store| store.has_forked = true);
     }
 
     fn force_frame(&mut self) {

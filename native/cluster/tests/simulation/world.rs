@@ -56,8 +56,6 @@ pub enum Kind {
 pub enum Due {
     Tick,
     Dial,
-    /// With the number of attempts that are left.
-    Redial(u32),
     Host,
     Work,
     Transfer,
@@ -124,7 +122,6 @@ pub struct Summary {
     pub elections: u64,
     pub starts: u64,
     pub snapshots: u64,
-    pub fork_snapshots: u64,
     pub configurations: u64,
     pub recoveries: u64,
     pub engines: EngineCounts,
@@ -359,7 +356,6 @@ impl World {
             match due {
                 Due::Tick => self.enqueue(at, Input::Tick)?,
                 Due::Dial => self.dial(at)?,
-                Due::Redial(attempts) => self.redial(at, attempts)?,
                 Due::Host => self.run_host(at)?,
                 Due::Work => self.work(at)?,
                 Due::Transfer => self.continue_transfer(at)?,

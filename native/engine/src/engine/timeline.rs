@@ -179,18 +179,6 @@ impl Engine {
         self.core().storage.timeline()
     }
 
-    /// Continues the log of an open replicated store as another history, as reopening it under a
-    /// [`Replication`](crate::replica::Replication) with that timeline would. The next open
-    /// discards the saved pins and lineage if they have not been saved again by then.
-    pub fn begin_timeline(&self, timeline: Timeline) {
-        let mut stored = self.history.stored.lock();
-        if stored.timeline != timeline {
-            let (pins, lineage) = Default::default();
-            *stored = TimelineFile { timeline, is_shared: true, pins, lineage };
-            self.core().storage.set_timeline(timeline);
-        }
-    }
-
     /// The position that was last saved for a pin, if every open since has listed that pin.
     pub fn saved_pin(&self, name: &str) -> Option<LogPosition> {
         self.history.stored.lock().pin(name)

@@ -10,13 +10,18 @@ use ferric_server::Server;
 use ferric_server::archive::inherit_archive;
 use ferric_server::discovery::id_of;
 use ferric_server::groups;
-use ferric_sharding::{Change, Map, Member, MoveChange, Phase, Record, Retired, SlotSet, Split};
+use ferric_sharding::{
+    Change, Map, Member, Move, MoveChange, NewGroup, Phase, Record, Retired, SlotSet, Split,
+};
 use rustler::{Atom, Binary, Env, NifMap, NifTaggedEnum, NifUnitEnum, ResourceArc, Term};
 
 use super::ClusterNode;
 use super::moves::MoveTerm;
 use crate::terms::binary;
 use crate::{atoms, waiting};
+
+/// The default rate of a move.
+const SPLIT_BYTES_PER_SECOND: u64 = 128 << 20;
 
 /// A node's name and peer address.
 type NodeTerm = (String, String);
@@ -66,6 +71,7 @@ struct RecordTerm {
     closed: bool,
     handovers: u64,
     family: u64,
+    origin: u64,
 }
 
 #[derive(NifMap)]
@@ -75,6 +81,8 @@ pub(super) struct SplitTerm {
     nodes: Vec<NodeTerm>,
     trim_rate: u64,
     phase: PhaseTerm,
+    /// The plan's estimate of the data.
+    bytes: u64,
 }
 
 #[derive(NifUnitEnum)]
@@ -98,8 +106,6 @@ struct TrimTerm {
 pub(super) enum ChangeTerm {
     Strict(bool),
     Plan(SplitTerm),
-    Freeze(u64),
-    HandOver(u64, u64),
     /// With whether the parent owns its archive.
     Activate(u64, bool),
     Abort,
@@ -108,6 +114,8 @@ pub(super) enum ChangeTerm {
     Move(MoveTerm),
     MoveRate(u64),
     AbortMove,
+    /// With the ID of the source.
+    AbandonMove(u16),
     Close,
     /// With the group's number of handovers.
     Retire(u16, u64),
@@ -142,6 +150,7 @@ impl SplitTerm {
             slots: split.slots.to_string(),
             nodes: split.nodes.iter().map(|it| (it.name.clone(), it.address.clone())).collect(),
             trim_rate: split.trim_rate,
+            bytes: 0,
             phase: match split.phase {
                 Phase::Copying => PhaseTerm::Copying,
                 Phase::Frozen => PhaseTerm::Frozen,
@@ -151,11 +160,32 @@ impl SplitTerm {
         }
     }
 
-    /// The split as it begins.
-    pub(super) fn plan(self) -> Result<Split, String> {
+    /// `None` unless the cluster with this tag has planned the move as a split.
+    fn of_move(outgoing: &Move, tag: u64) -> Option<SplitTerm> {
+        let new_group = outgoing.new_group.as_ref().filter(|it| it.source_cluster == tag)?;
+        Some(SplitTerm {
+            id: outgoing.id.number,
+            slots: outgoing.slots.to_string(),
+            nodes: new_group.nodes.iter().map(|it| (it.name.clone(), it.address.clone())).collect(),
+            trim_rate: new_group.trim_rate,
+            phase: match outgoing.is_handed_over() {
+                true => PhaseTerm::HandedOver,
+                false => PhaseTerm::Copying,
+            },
+            bytes: outgoing.planned_bytes,
+        })
+    }
+
+    /// Its move, as it begins on this node.
+    pub(super) fn plan(self, source: &ClusterNode) -> Result<Move, String> {
         let node = |(name, address)| ferric_sharding::Node { name, address };
-        let (slots, nodes) = (self.slots.parse()?, self.nodes.into_iter().map(node).collect());
-        Ok(Split { id: self.id, slots, nodes, trim_rate: self.trim_rate, phase: Phase::Copying })
+        let new_group = NewGroup {
+            nodes: self.nodes.into_iter().map(node).collect(),
+            trim_rate: self.trim_rate,
+            source_cluster: source.node.tag(),
+        };
+        let planned = Move::of_split(self.id, self.slots.parse()?, new_group);
+        Ok(Move { planned_bytes: self.bytes, bytes_per_second: SPLIT_BYTES_PER_SECOND, ..planned })
     }
 }
 
@@ -172,13 +202,14 @@ impl ClusterNode {
 
     fn record_term(&self, record: &Record) -> RecordTerm {
         let trim = record.trim;
+        let split = record.outgoing.as_ref().and_then(|it| SplitTerm::of_move(it, self.node.tag()));
         RecordTerm {
             id: record.id(),
             epoch: record.epoch,
             slots: record.slots.to_string(),
             strict: record.is_strict,
             inherited: record.is_inherited_by(&self.name),
-            split: record.split.as_ref().map(SplitTerm::of),
+            split: record.split.as_ref().map(SplitTerm::of).or(split),
             trim: trim.map(|it| TrimTerm {
                 deleted: it.deleted,
                 position: (it.database, it.cursor),
@@ -189,6 +220,7 @@ impl ClusterNode {
             closed: record.is_closed,
             handovers: record.handovers,
             family: record.family,
+            origin: record.origin,
         }
     }
 }
@@ -219,9 +251,7 @@ fn group_change(
     let inherits = if let ChangeTerm::Activate(id, true) = change { Some(id) } else { None };
     let change = match change {
         ChangeTerm::Strict(is_strict) => Change::Strict(is_strict),
-        ChangeTerm::Plan(split) => Change::Plan(split.plan()?),
-        ChangeTerm::Freeze(id) => Change::Freeze(id),
-        ChangeTerm::HandOver(id, tag) => Change::HandOver(id, tag),
+        ChangeTerm::Plan(split) => Change::Move(MoveChange::Plan(split.plan(&node)?)),
         ChangeTerm::Activate(id, _) => Change::Activate(id),
         ChangeTerm::Abort => Change::Abort,
         ChangeTerm::Finish(id) => Change::Finish(id),
@@ -229,6 +259,7 @@ fn group_change(
         ChangeTerm::Move(planned) => Change::Move(MoveChange::Plan(planned.plan()?)),
         ChangeTerm::MoveRate(rate) => Change::Move(MoveChange::Rate(rate)),
         ChangeTerm::AbortMove => Change::Move(MoveChange::Abort),
+        ChangeTerm::AbandonMove(source) => Change::Move(MoveChange::Abandon(source)),
         ChangeTerm::Close => Change::Move(MoveChange::Close),
         ChangeTerm::Retire(id, handovers) => {
             Change::Move(MoveChange::Retire(Retired { id, handovers }))

@@ -82,6 +82,14 @@ fn move_step<'a>(
 }
 
 #[rustler::nif(schedule = "DirtyIo")]
+fn move_prepare(env: Env<'_>, node: ResourceArc<ClusterNode>) -> Result<Atom, String> {
+    with_server(env, &node, |server| {
+        node.moves.prepare(server);
+        Ok(atoms::ok())
+    })
+}
+
+#[rustler::nif(schedule = "DirtyIo")]
 fn move_answer<'a>(
     env: Env<'a>,
     node: ResourceArc<ClusterNode>,
@@ -165,7 +173,7 @@ fn group_reserve(
 #[rustler::nif(schedule = "DirtyIo")]
 fn group_found(
     node: ResourceArc<ClusterNode>,
-    names: Vec<String>,
+    nodes: Vec<(String, Option<String>)>,
     contents: Binary<'_>,
 ) -> Result<Atom, String> {
     let _alone = node.founding.lock();
@@ -176,7 +184,7 @@ fn group_found(
     // With another number of shards, the node would log that it cannot use the checkpoint.
     (options.segment_size, options.shards) = (node.segment_size, node.shards);
     write_first_store(options, &contents)?;
-    match node.node.run(Command::Found(names)) {
+    match node.node.run(Command::Found(nodes)) {
         // A node with a slow disk answers late but goes on, and the caller waits for its group.
         Ok(()) | Err(Refusal::NotYet(_)) => Ok(atoms::ok()),
         Err(Refusal::Invalid(reason)) => Err(reason),

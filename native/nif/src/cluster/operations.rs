@@ -30,7 +30,6 @@ enum Operation {
     Recover,
     Bootstrap,
     AcceptCopy,
-    Fork(Vec<String>),
 }
 
 #[derive(NifTaggedEnum)]
@@ -77,7 +76,6 @@ fn cluster_run(env: Env<'_>, node: ResourceArc<ClusterNode>, operation: Operatio
         Operation::Recover => Command::Recover,
         Operation::Bootstrap => Command::Bootstrap,
         Operation::AcceptCopy => Command::AcceptCopy,
-        Operation::Fork(names) => Command::Fork(names),
     };
     let server = node.server().filter(|_| matches!(command, Command::Transfer(_)));
     let outcome = match server.as_ref().map(|server| server.drain(DRAIN_TIMEOUT)).transpose() {

@@ -14,9 +14,8 @@ struct NodeStatus {
     name: String,
     id: String,
     cluster: Option<String>,
-    /// The public name of that cluster, and of the one that has been forked from it.
+    /// The public name of that cluster.
     tag: u64,
-    fork: Option<u64>,
     cluster_version: u32,
     /// The highest cluster version that this node supports. Release 8adf7f8a lacks the field.
     max_cluster_version: u32,
@@ -145,7 +144,6 @@ fn cluster_status(node: ResourceArc<ClusterNode>) -> NodeStatus {
         id: hex(status.id),
         cluster: (status.cluster != 0).then(|| format!("{:032x}", status.cluster)),
         tag: node.node.tag(),
-        fork: status.fork,
         cluster_version: status.version,
         max_cluster_version: VERSION,
         finalized: node.node.is_finalized(),

@@ -229,7 +229,9 @@ fn move_phase(record: &Record) -> u64 {
 }
 
 fn split_phase(record: &Record) -> u64 {
-    record.split.as_ref().map_or(0, |split| match split.phase {
+    let moving = record.outgoing.as_ref().filter(|outgoing| outgoing.new_group.is_some());
+    let moving = moving.map_or(0, |outgoing| if outgoing.is_handed_over() { 3 } else { 1 });
+    record.split.as_ref().map_or(moving, |split| match split.phase {
         Phase::Copying => 1,
         Phase::Frozen => 2,
         Phase::HandedOver(_) => 3,

@@ -168,11 +168,6 @@ impl Server {
         Ok(self.replace(engine, Some(search)))
     }
 
-    /// Call it when this node has left its cluster for a new group, with the same open store.
-    pub fn forked(&self) {
-        self.attach_archive(self.engine());
-    }
-
     fn attach_archive(&self, engine: &Arc<Engine>) {
         if let Some(Err(why)) = self.archiving().map(|archiving| archiving.attach(engine)) {
             log::error!("nothing is archived: {why}");

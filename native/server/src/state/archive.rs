@@ -50,7 +50,7 @@ struct Writer {
 struct Current {
     archiver: Arc<Archiver>,
     group: GroupId,
-    /// Counts openings and forks. A search for the group ends with the next one.
+    /// Counts openings. A search for the group ends with the next one.
     attempt: u64,
     is_attached: bool,
     /// See [`Archiving::take_over_for_new_group`].
@@ -110,7 +110,7 @@ impl Writer {
         }
         let Some(engine) = open() else { return Ok(true) };
         let record = stored::read(&engine)?;
-        if record.is_inherited_by(self.settings.node.as_deref().unwrap_or_default()) {
+        if record.is_unannounced(self.settings.node.as_deref().unwrap_or_default()) {
             return Ok(false);
         }
         self.attach_as(&engine, record.id(), attempt).map(|()| true)
@@ -232,7 +232,7 @@ impl Archiving {
         self.archiver().prepare(engine);
     }
 
-    /// Archives the engine as soon as its group is known. Call it after each opening and fork.
+    /// Archives the engine as soon as its group is known. Call it after each opening.
     ///
     /// # Errors
     /// Why nothing is archived.
@@ -248,7 +248,7 @@ impl Archiving {
             return writer.attach_as(engine, group, attempt);
         } else if writer.settings.node.is_none() || !engine.follows() {
             let record = stored::read(engine)?;
-            if !record.is_inherited_by(writer.settings.node.as_deref().unwrap_or_default()) {
+            if !record.is_unannounced(writer.settings.node.as_deref().unwrap_or_default()) {
                 return writer.attach_as(engine, record.id(), attempt);
             }
         }

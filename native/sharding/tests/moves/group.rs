@@ -224,7 +224,12 @@ impl Leader for Host<'_> {
         self.random.u64(..)
     }
 
-    fn open_source(&mut self, outgoing: &Move, checkpoint: &[u8]) -> Result<u64, CopyError> {
+    fn open_source(
+        &mut self,
+        outgoing: &Move,
+        checkpoint: &[u8],
+        _: bool,
+    ) -> Result<u64, CopyError> {
         let mut input = Reader(checkpoint);
         let (position, next_key) =
             input.number().zip(input.number()).unwrap_or((self.view().log.len(), 0));

@@ -1,4 +1,4 @@
-//! Simulates moves, splits, and adding and removing groups, under crashes, partitions and stale
+//! Simulates moves, and adding and removing groups, under crashes, partitions and stale
 //! maps. The crate's README lists the invariants, and says what is a model.
 //!
 //! `MOVE_SEEDS=10000` runs more seeds, and `MOVE_SEED=47` one with a trace.

@@ -1,9 +1,6 @@
-//! Several operators at once, who add, split and remove groups, and begin and abort moves.
+//! Several operators at once, who add and remove groups, and begin and abort moves.
 
-use ferric_sharding::{
-    Change, Group, GroupId, Leader, Move, MoveChange, MoveId, Node, Phase, Record, Retired,
-    SlotSet, Split,
-};
+use ferric_sharding::{GroupId, Leader, Move, MoveChange, MoveId, Record, Retired, SlotSet};
 
 use crate::group::{Leadership, NAME, Store};
 use crate::world::{Broken, Checked, Cluster, World};
@@ -17,8 +14,8 @@ impl World {
         let grows = !shrinks && self.groups.len() < self.wanted_groups;
         let (group, other) = (self.any_group(), self.any_group());
         match self.random.u8(..20) {
-            0..8 if grows => self.add_group(),
-            8..12 if grows => self.split(group),
+            0..11 if grows => self.add_group(),
+            11 => self.abandon(group),
             12 => self
                 .change(group, MoveChange::Abort)
                 .map(|it| it.iter().for_each(|_| self.count("abort"))),
@@ -95,33 +92,15 @@ impl World {
         Ok(())
     }
 
-    /// All steps at once: the cluster crate's simulation has the faults of a split.
-    fn split(&mut self, parent: GroupId) -> Checked {
-        let (id, slots) = (self.next_number(), self.some_slots(parent, false));
-        let Some(leader) = self.groups[&parent].leader else { return Ok(()) };
-        let (store, map) =
-            (&self.groups[&parent].store, &self.leaders[&leader].memory.knowledge.map);
-        let is_used = |id: u16| map.has_id(id) || store.record.children.iter().any(|it| it.0 == id);
-        let Some(child) = slots.first().filter(|id| !is_used(*id)) else { return Ok(()) };
-        let nodes = vec![Node { name: "new".into(), address: String::new() }];
-        let split = Split { id, slots: slots.clone(), nodes, trim_rate: 0, phase: Phase::Copying };
-        let Ok(planned) = store.record.apply(Change::Plan(split), NAME) else { return Ok(()) };
-        let (frozen, tag) = (planned.apply(Change::Freeze(id), NAME)?, u64::from(child) + 1);
-        let record =
-            frozen.apply(Change::HandOver(id, tag), NAME)?.apply(Change::Finish(id), NAME)?;
-        let mut forked = store.clone();
-        forked.record = frozen.apply(Change::Activate(id), "new")?;
-
-        let memory = &mut self.leaders.get_mut(&leader).expect("it leads").memory;
-        memory.install(&record);
-        memory.knowledge.map.offer(&Group::of_split(record.epoch, slots, tag));
-        let cluster = self.groups.get_mut(&parent).expect("it leads");
-        // The split ends only after the parent's nodes have had time to hear of the new group.
-        cluster.follower_map.merge(&memory.knowledge.map);
-        cluster.store.record = record;
-        self.start_group(forked, parent);
-        self.count("split");
-        self.check_owners()
+    /// Its source may be running after all.
+    fn abandon(&mut self, target: GroupId) -> Checked {
+        let source = self.groups[&target].store.record.incoming.as_ref().map(|it| it.source);
+        if let Some(source) = source
+            && self.change(target, MoveChange::Abandon(source))?.is_some()
+        {
+            self.count("abandoned");
+        }
+        Ok(())
     }
 
     fn remove(&mut self, id: GroupId) -> Checked {

@@ -19,7 +19,7 @@ pub const EXPECTED: &[&str] = &[
     "abort",
     "restart",
     "resumed",
-    "split",
+    "abandoned",
     "retired",
     "retired group returned",
     "16 groups",

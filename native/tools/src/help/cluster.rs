@@ -112,7 +112,7 @@ directories. It shows its plan and asks first. Without nodes, it waits for a spl
 docs/operations/sharding.md has the steps.
 
     --slots RANGES     the slots to move, such as 8192-16383 (default: about half of the data)
-    --trim-rate KEYS   moved keys that each group deletes per second (default 50000, 0 = no limit)
+    --trim-rate KEYS   moved keys that are deleted per second (default 50000, 0 = no limit)
     --yes              do not ask
     --abort            cancel a split whose new group has not received its slots yet
 ";
@@ -137,7 +137,7 @@ slots, it waits for a move that has begun.
     --to GROUP       the ID of the group that gets them
     --rate MIB       MiB that are copied per second (default 128, 0 = no limit)
     --yes            do not ask
-    --abort          cancel a move that has not handed over its slots yet
+    --abort          cancel a move that has not handed over its slots yet, even if its source is down
 ";
 
 const REBALANCE: &str = "\

@@ -136,11 +136,6 @@ impl Run {
         let (attempt, sent_at) = (self.clients.counter, self.world.now);
         self.clients.attempts.insert(attempt, Attempt { client, visit });
         self.plan(TIMEOUT_MS, Due::Timeout(attempt));
-        if matches!(operation, Operation::Scan { cursor: None, .. })
-            && self.breaks(Broken::SkipsAreNotConfirmed)
-        {
-            return self.send(at, at, Message::Reply(attempt, Reply::Page(0, 0)));
-        }
         let request = Request { attempt, entry: at, tag, sent_at, operation };
         self.send(at, leader, Message::Request(request));
     }

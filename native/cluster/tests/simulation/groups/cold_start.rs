@@ -169,7 +169,9 @@ impl Run {
 
         let usurped = knowledge.served(&name).without(&current.slots);
         let was_up = announcements.iter().any(|(up_ms, ..)| *up_ms <= open_ms + HEARD_WITHIN_MS);
-        if !usurped.is_empty() && (has_reminder || was_up) {
+        // The machines of a group without slots are free for another cluster.
+        let is_reminded = has_reminder && !(is_emptied && current.slots.is_empty());
+        if !usurped.is_empty() && (is_reminded || was_up) {
             return Err(format!("usurped slots: {name} serves {usurped} after a cold start"));
         }
         hear_until(&mut knowledge, u64::MAX);
@@ -217,9 +219,7 @@ impl Run {
         } else if is_behind {
             return Err(format!("unreported loss: {name} has gone back to before a split"));
         }
-        // A split that was frozen at the time of the backup is aborted or completed, as ever.
-        let frozen = knowledge.record().and_then(Record::frozen).cloned().unwrap_or_default();
-        match knowledge.served(name) == current.slots.without(&frozen) {
+        match knowledge.served(name) == current.slots {
             true => Ok(()),
             false => Err(format!("no progress: {name} does not serve its slots again")),
         }

@@ -1,30 +1,28 @@
-//! The stage of each group's split, and how often each kind of fault has hit each stage.
+//! The stage of each group's move, and how often each kind of fault has hit each stage.
 
 use std::fmt;
 use std::rc::Rc;
 
-use ferric_sharding::{Phase, Record};
+use ferric_sharding::{Move, Record};
 
 use super::Run;
-use crate::world::index_of;
 
-/// The phases of a split, divided at each step that can be interrupted.
+/// The phases of a move, divided at each step that can be interrupted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// This and the other stages that are named after a change last until it is committed.
     Plan,
+    /// Until the target has accepted the move. For a split, its group has to start first.
+    Starting,
     Copying,
-    Freeze,
-    /// Until a new node has left.
-    Forking,
-    Electing,
+    Paused,
     HandOver,
-    /// Until the new group has committed its own record.
-    Activating,
-    Removing,
+    /// Until the source knows that the target has committed its slots.
+    Taking,
     Finish,
     Trimming,
-    Aborting,
+    /// On a target whose source has given up.
+    Aborted,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,12 +40,9 @@ pub enum Hit {
     LostDisk,
 }
 
-const STAGES: [Stage; 11] = {
+const STAGES: [Stage; 9] = {
     use Stage::*;
-    [
-        Plan, Copying, Freeze, Forking, Electing, HandOver, Activating, Removing, Finish, Trimming,
-        Aborting,
-    ]
+    [Plan, Starting, Copying, Paused, HandOver, Taking, Finish, Trimming, Aborted]
 };
 const HITS: [Hit; 11] = {
     use Hit::*;
@@ -93,7 +88,7 @@ struct Progress {
     stage: Option<Stage>,
     /// The last record that a leader has written, with its position.
     written: Option<(u64, Rc<Record>)>,
-    /// The group's nodes and those of its split.
+    /// The group's nodes and those of its target.
     nodes: Vec<usize>,
 }
 
@@ -123,34 +118,36 @@ impl Run {
         let (ledger, mut entered) = (&self.ledger, Vec::new());
         for (at, progress) in self.stages.0.iter_mut().enumerate() {
             let group = &ledger.groups[at];
-            let Some((position, written)) = progress.written.as_ref().filter(|_| group.is_active)
-            else {
+            let Some((position, written)) = &progress.written else {
                 continue;
             };
             let is_pending = *position > self.world.histories[at].commit_index();
             let latest = if is_pending { written } else { &group.record };
-            let phase = |record: &Record| record.split.as_ref().map(|split| split.phase);
-            let has_forked = || {
-                let id = |record: &Record| record.split.as_ref().map(|split| split.id);
-                ledger.groups.iter().any(|it| !it.is_active && id(&it.record) == id(&group.record))
+            let is_paused = |node: &usize| {
+                self.servers[*node].leader.as_ref().is_some_and(|leader| leader.paused != 0)
             };
-            let stage = match (phase(&group.record), phase(latest)) {
-                (None, None) => group.record.trim.map(|_| Stage::Trimming),
-                (_, Some(Phase::Aborting)) => Some(Stage::Aborting),
+            let is_sent =
+                |id| ledger.groups.iter().any(|it| it.record.outgoing.iter().any(|it| it.id == id));
+            let stage = match (&group.record.outgoing, &latest.outgoing) {
+                // Its nodes may have been emptied.
+                _ if group.record.is_provisional() => None,
+                (None, None) => match &group.record.incoming {
+                    Some(incoming) => (!is_sent(incoming.id)).then_some(Stage::Aborted),
+                    None => group.record.trim.map(|_| Stage::Trimming),
+                },
                 (None, Some(_)) => Some(Stage::Plan),
                 (Some(_), None) => Some(Stage::Finish),
-                (_, Some(Phase::Copying)) => Some(Stage::Copying),
-                (Some(Phase::Copying), _) => Some(Stage::Freeze),
-                (_, Some(Phase::Frozen)) if has_forked() => Some(Stage::Electing),
-                (_, Some(Phase::Frozen)) => Some(Stage::Forking),
-                (Some(Phase::Frozen), _) => Some(Stage::HandOver),
-                _ if has_forked() => Some(Stage::Activating),
-                _ => Some(Stage::Removing),
+                (Some(outgoing), _) if outgoing.is_handed_over() => Some(Stage::Taking),
+                (_, Some(outgoing)) if outgoing.is_handed_over() => Some(Stage::HandOver),
+                _ if group.nodes.iter().any(is_paused) => Some(Stage::Paused),
+                (Some(Move { held_log: None, .. }), _) => Some(Stage::Starting),
+                _ => Some(Stage::Copying),
             };
             if std::mem::replace(&mut progress.stage, stage) != stage && stage.is_some() {
                 log::debug!("group {at} enters {stage:?}");
-                let split = latest.split.as_ref().or(group.record.split.as_ref());
-                let new = split.iter().flat_map(|it| &it.nodes).map(|it| index_of(&it.name));
+                let outgoing = latest.outgoing.as_ref().or(group.record.outgoing.as_ref());
+                let new =
+                    outgoing.into_iter().flat_map(|outgoing| ledger.nodes_of_target(outgoing));
                 progress.nodes = group.nodes.iter().copied().chain(new).collect();
                 entered.push(at);
             }
@@ -158,7 +155,7 @@ impl Run {
         entered
     }
 
-    /// Counts a fault for the splits that the node is part of.
+    /// Counts a fault for the moves that the node is part of.
     pub fn count(&mut self, hit: Hit, node: usize) {
         for Progress { stage, nodes, .. } in &self.stages.0 {
             if let Some(stage) = stage.filter(|_| nodes.contains(&node)) {

@@ -1,23 +1,22 @@
-//! Injects faults at random, and just after a split has entered a stage, since most stages last
+//! Injects faults at random, and just after a move has entered a stage, since most stages last
 //! only milliseconds.
 
 use std::rc::Rc;
 
 use ferric_cluster::Command;
-use ferric_sharding::{Change, Phase};
+use ferric_sharding::{Change, MoveChange};
 
 use super::coverage::Hit;
 use super::keys::keys_in;
 use super::{Due, Run};
 use crate::checks::Outcome;
 use crate::faults::Fault as NodeFault;
-use crate::world::name_of;
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     /// One of the faults of the simulation of a single group.
     Node(NodeFault, Hit),
-    /// On all nodes of a group and of its split.
+    /// On all nodes of a group and of its target.
     PowerCutEverywhere,
     LeadershipTransfer,
     /// A restart without a map.
@@ -27,8 +26,8 @@ enum Fault {
     /// The followers of a leader that is cut off notice it at once, and elect another one early.
     Firewall,
     Abort,
-    /// The operator removes a new node from the parent before it has left.
-    RemovedLearner,
+    /// The operator takes the source for dead, and aborts the move on its target.
+    Abandon,
     Corruption,
     WipedNode,
     EmptiedStore,
@@ -50,7 +49,7 @@ const FAULTS: [Fault; 23] = [
     Fault::Node(NodeFault::Shutdown, Hit::Kill),
     Fault::PowerCutEverywhere,
     Fault::Firewall,
-    Fault::RemovedLearner,
+    Fault::Abandon,
     Fault::Corruption,
     Fault::LeadershipTransfer,
     Fault::LeadershipTransfer,
@@ -62,16 +61,24 @@ const FAULTS: [Fault; 23] = [
 ];
 
 impl Run {
-    /// Aims clients and perhaps a fault at a split that has entered a stage.
+    /// Aims clients and perhaps a fault at a move that has entered a stage.
     pub fn aim_at(&mut self, group: usize) {
         if self.world.rng.f64() < self.scenario.aimed_faults {
             let max_ms = if self.world.rng.bool() { 3 } else { 40 };
             let delay = self.world.rng.u64(..max_ms);
             self.plan(delay, Due::Fault(group));
         }
-        let split = self.ledger.groups[group].record.split.as_ref();
-        let keys = split.map_or(0, |split| keys_in(&split.slots));
+        let outgoing = self.ledger.groups[group].record.outgoing.as_ref();
+        let keys = outgoing.map_or(0, |outgoing| keys_in(&outgoing.slots));
+        let is_copying = outgoing.is_some_and(|it| it.held_log.is_some() && it.new_group.is_none());
         (0..3).for_each(|_| self.use_any(keys));
+        // The faults alone would seldom leave a target with the keys of an aborted move.
+        if is_copying
+            && self.world.rng.u8(..5) == 0
+            && let Some(leader) = self.stages.nodes_of(group).iter().find(|at| self.serves(**at))
+        {
+            self.change(*leader, Change::Move(MoveChange::Abort));
+        }
     }
 
     /// Called about 20 times a second.
@@ -98,13 +105,14 @@ impl Run {
         self.inject(at, &nodes)
     }
 
-    /// `nodes` are those of the same split.
+    /// `nodes` are those of the same move.
     fn inject(&mut self, at: usize, nodes: &[usize]) -> Outcome {
         let index = self.world.rng.usize(..FAULTS.len());
         let is_enabled = self.scenario.faults >> index & 1 == 1;
         if !is_enabled || !self.world.injects_faults || !self.is_running(at) {
             return Ok(());
         }
+        self.ledger.update(&mut self.world)?;
         self.world.trace(at);
         log::debug!("{:?}", FAULTS[index]);
         let leaders: Vec<usize> = nodes.iter().copied().filter(|at| self.serves(*at)).collect();
@@ -133,7 +141,7 @@ impl Run {
             Fault::Abort => {
                 if let Some(&leader) = leaders.first() {
                     self.count(Hit::Abort, leader);
-                    self.change(leader, Change::Abort);
+                    self.change(leader, Change::Move(MoveChange::Abort));
                 }
             }
             Fault::Firewall => {
@@ -141,14 +149,14 @@ impl Run {
                 self.world.network.isolate(at, &mut self.world.rng);
                 self.world.reset_connections_from(at)?;
             }
-            Fault::RemovedLearner => {
+            Fault::Abandon => {
                 for leader in leaders {
-                    let Some(own) = &self.servers[leader].leader else { continue };
-                    let split = own.committed.split.as_ref().filter(|_| !own.is_inherited());
-                    if split.is_some_and(|split| split.phase != Phase::Copying)
-                        && own.committed.is_inherited_by(&name_of(at))
-                    {
-                        self.world.command(leader, Command::Remove(name_of(at)))?;
+                    let source =
+                        self.leader(leader).committed.incoming.as_ref().map(|it| it.source);
+                    if let Some(source) = source {
+                        let is_allowed =
+                            self.change(leader, Change::Move(MoveChange::Abandon(source)));
+                        self.totals.abandoned += u64::from(is_allowed);
                     }
                 }
             }
@@ -158,7 +166,7 @@ impl Run {
                 self.world.corrupt_model(at);
             }
             Fault::Corruption => {}
-            Fault::WipedNode | Fault::EmptiedStore if !self.may_lose_data(at) => {}
+            Fault::WipedNode | Fault::EmptiedStore if !self.is_redundant(at) => {}
             Fault::WipedNode => {
                 self.count(Hit::LostDisk, at);
                 self.servers[at].maps.saved = Rc::default();
@@ -178,16 +186,7 @@ impl Run {
         if self.world.nodes[at].process.is_some() { self.world.start(at) } else { Ok(()) }
     }
 
-    /// Any new node may be lost before the slots are frozen. Later a group that may own slots keeps
-    /// a majority, so that no run needs a forced recovery.
-    fn may_lose_data(&self, at: usize) -> bool {
-        let mut splits = self.ledger.active().filter_map(|(_, it)| it.record.split.as_ref());
-        splits.any(|split| {
-            matches!(split.phase, Phase::Copying | Phase::Aborting)
-                && split.nodes.iter().any(|node| node.name == name_of(at))
-        }) || self.is_redundant(at)
-    }
-
+    /// Every group keeps a majority, so that no run needs a forced recovery.
     fn is_redundant(&self, at: usize) -> bool {
         let Some(group) = self.world.nodes[at].record.history else { return false };
         let nodes = &self.ledger.groups[group].nodes;

@@ -5,9 +5,13 @@ use ferric_sharding::{SLOTS, SlotSet};
 pub const KEYS: u64 = 64;
 /// The key of a group's record. The ID of a write to it is an index into the ledger's records.
 pub const RECORD: u64 = KEYS;
+/// The key of a target's checkpoint, which is the ID of a write to it.
+pub const CHECKPOINT: u64 = KEYS + 1;
+/// Set in the ID of a write that copies a value for a move.
+pub const COPIED: u64 = 1 << 62;
 /// The ID of a write that deletes its key, and the value of a key that does not exist.
 pub const ABSENT: u64 = 0;
-/// Splits move whole blocks of slots. A block has one key in its first slot, and one in its last.
+/// Moves take whole blocks of slots. A block has one key in its first slot, and one in its last.
 pub const BLOCKS: u16 = KEYS as u16 / 2;
 const BLOCK_SLOTS: u16 = SLOTS / BLOCKS;
 

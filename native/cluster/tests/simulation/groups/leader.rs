@@ -11,8 +11,9 @@ use super::Run;
 use super::broken::Broken;
 use super::clients::TIMEOUT_MS;
 use super::coverage::Hit;
-use super::keys::{ABSENT, KEYS, RECORD, has, keys_in, list, slot_of};
+use super::keys::{ABSENT, CHECKPOINT, COPIED, KEYS, RECORD, has, keys_in, list, slot_of};
 use super::messages::Message;
+use super::transfer::Sessions;
 use crate::checks::{Outcome, Write};
 use crate::store::Store;
 use crate::world::name_of;
@@ -57,18 +58,19 @@ pub enum Reply {
 
 /// Lives until the store is closed, which follows every loss of leadership.
 pub struct Leader {
-    name: String,
     pub group: usize,
-    store: Rc<RefCell<Store>>,
+    pub store: Rc<RefCell<Store>>,
     /// For each key, its last write and the position of that.
-    values: Vec<(u64, u64)>,
+    pub values: Vec<(u64, u64)>,
     /// The record that was written last.
     pub record: Rc<Record>,
     pub committed: Rc<Record>,
     /// The records that are not committed yet, with their positions.
     uncommitted: VecDeque<(u64, Rc<Record>)>,
-    /// The keys that `record` lets it serve.
+    /// The keys that `committed` lets it serve, and those of them that wait for a handover.
     served: u64,
+    pub paused: u64,
+    pub sessions: Sessions,
     held: Vec<Request>,
     /// Each waits until its position is committed.
     replies: Vec<(u64, Request, Reply)>,
@@ -77,13 +79,9 @@ pub struct Leader {
 }
 
 impl Leader {
-    /// The position of the last record, behind which its slots may be served.
+    /// The position of the last record, or 0 if that is committed.
     pub fn record_position(&self) -> u64 {
         self.uncommitted.back().map_or(0, |(position, _)| *position)
-    }
-
-    pub fn is_inherited(&self) -> bool {
-        self.committed.is_inherited_by(&self.name)
     }
 }
 
@@ -120,14 +118,15 @@ impl Run {
         let store = store.filter(|store| self.world.serves(at) && is_open(store));
         let Some((store, group)) = store.cloned().zip(node.record.history) else { return };
         let read = |key| store.borrow().engine.read(key).expect("a model store answers");
-        let values: Vec<(u64, u64)> = (0..KEYS).map(read).collect();
+        let values = (0..=CHECKPOINT).map(read).map(|(id, at)| (id & !COPIED, at)).collect();
         let record = Rc::clone(&self.ledger.records[read(RECORD).0 as usize]);
         self.servers[at].leader = Some(Leader {
-            name: name_of(at),
             group,
             store,
             values,
-            served: self.keys_served(at, &record),
+            served: self.keys_served(&record),
+            paused: 0,
+            sessions: Sessions::default(),
             committed: Rc::clone(&record),
             record,
             uncommitted: VecDeque::new(),
@@ -138,9 +137,10 @@ impl Run {
         });
     }
 
-    fn keys_served(&self, at: usize, record: &Record) -> u64 {
-        let name = if self.breaks(Broken::InheritedSlotsAreServed) { "" } else { &name_of(at) };
-        keys_in(&record.served_by(name))
+    fn keys_served(&self, record: &Record) -> u64 {
+        let is_early = record.is_sealed && self.breaks(Broken::SealedSlotsAreServed);
+        let incoming = record.incoming.as_ref().filter(|_| is_early);
+        keys_in(&record.slots) | incoming.map_or(0, |incoming| keys_in(&incoming.slots))
     }
 
     /// Leaders without a read lease do not count: they answer nothing before a majority has.
@@ -148,11 +148,12 @@ impl Run {
         let mut served = 0;
         for (at, server) in self.servers.iter().enumerate() {
             if let Some(leader) = server.leader.as_ref().filter(|_| self.has_read_lease(at)) {
-                if served & leader.served != 0 {
-                    let keys = list(served & leader.served);
+                let own = leader.served & !leader.paused;
+                if served & own != 0 {
+                    let keys = list(served & own);
                     return Err(format!("two owners: n{at} and another leader serve {keys:?}"));
                 }
-                served |= leader.served;
+                served |= own;
             }
         }
         Ok(())
@@ -161,65 +162,66 @@ impl Run {
     /// Does what commits and the passing time allow.
     pub fn lead(&mut self, at: usize) -> Outcome {
         let now = self.world.now;
-        let leader = self.leader(at);
-        let commit = leader.store.borrow().commit;
-        while leader.uncommitted.front().is_some_and(|(position, _)| *position <= commit) {
-            leader.committed = leader.uncommitted.pop_front().expect("it has a front").1;
+        let commit = self.leader(at).store.borrow().commit;
+        while self.leader(at).uncommitted.front().is_some_and(|(position, _)| *position <= commit) {
+            let (_, record) = self.leader(at).uncommitted.pop_front().expect("it has a front");
+            let served = self.keys_served(&record);
+            let leader = self.leader(at);
+            leader.committed = record;
+            leader.served = served;
             leader.describe_at = 0;
         }
+        let leader = self.leader(at);
         let due: Vec<_> = leader.replies.extract_if(.., |it| it.0 <= commit).collect();
         for (_, request, reply) in due {
             self.send(at, request.entry, Message::Reply(request.attempt, reply));
         }
-        if self.serves(at) && !self.leader(at).is_inherited() {
+        if self.serves(at) {
             let leader = self.leader(at);
             let committed = Rc::clone(&leader.committed);
-            if now >= leader.describe_at && committed.family != 0 {
+            if now >= leader.describe_at {
                 leader.describe_at = now + DESCRIBE_MS;
                 self.describe(at, &committed);
-                if let Some(record) = committed.corrected_by(&self.servers[at].maps.map) {
-                    assert_eq!(committed.check_successor(&record, Cause::Correction), Ok(()));
-                    self.write_record(at, record);
-                }
             }
             self.trim(at);
-            self.split(at)?;
+            self.wake_mover(at);
         }
         let held = self.servers[at].leader.as_mut().map(|it| std::mem::take(&mut it.held));
         held.into_iter().flatten().try_for_each(|request| self.execute(at, request))
     }
 
     /// Returns the position of the write.
-    fn write(&mut self, at: usize, write: Write) -> u64 {
+    pub fn write(&mut self, at: usize, write: Write) -> u64 {
         let leader = self.leader(at);
         let position = leader.store.borrow_mut().engine.write(write).expect("the store is open");
         if let Some(value) = leader.values.get_mut(write.key as usize) {
-            *value = (write.id, position);
+            *value = (write.id & !COPIED, position);
         }
         self.world.plan_work(at);
         position
     }
 
-    /// Applies a change to the current record of a serving leader. Returns whether it was allowed.
+    /// Changes the record of a serving leader, unless an earlier change has yet to be committed.
+    /// Returns whether it was allowed.
     pub fn change(&mut self, at: usize, change: Change) -> bool {
         let leader = self.leader(at);
-        let Ok(record) = leader.record.apply(change, &leader.name) else { return false };
-        assert_eq!(leader.record.check_successor(&record, Cause::Step), Ok(()));
+        let record = leader.record.apply(change, &name_of(at)).ok();
+        let Some(record) = record.filter(|_| leader.uncommitted.is_empty()) else { return false };
         if record != *leader.record {
             self.write_record(at, record);
         }
         true
     }
 
-    fn write_record(&mut self, at: usize, record: Record) {
+    pub fn write_record(&mut self, at: usize, record: Record) {
+        assert_eq!(self.leader(at).record.check_successor(&record, Cause::Step), Ok(()));
         log::debug!("n{at} writes {record:?}");
         let record = Rc::new(record);
         self.ledger.records.push(Rc::clone(&record));
         let id = self.ledger.records.len() as u64 - 1;
         let position = self.write(at, Write { id, key: RECORD });
-        let served = self.keys_served(at, &record);
         let leader = self.leader(at);
-        (leader.record, leader.served) = (Rc::clone(&record), served);
+        leader.record = Rc::clone(&record);
         leader.uncommitted.push_back((position, Rc::clone(&record)));
         let group = leader.group;
         self.stages.note_written(group, position, record);
@@ -227,6 +229,10 @@ impl Run {
 
     fn trim(&mut self, at: usize) {
         let (now, step) = (self.world.now, self.scenario.trim_keys);
+        if self.breaks(Broken::TrimsWhileCopying) && self.leader(at).paused != 0 {
+            let key = self.leader(at).paused.trailing_zeros().into();
+            self.write(at, Write { id: ABSENT, key });
+        }
         let leader = self.leader(at);
         let trim = leader.committed.trim.and(leader.record.trim);
         let Some(trim) = trim.filter(|_| now >= leader.trim_at) else { return };
@@ -266,7 +272,7 @@ impl Run {
             Operation::Scan { cursor: Some(cursor), .. } => self.read_page(at, cursor)?,
         };
         let leader = self.leader(at);
-        leader.replies.push((position.max(leader.record_position()), request, reply));
+        leader.replies.push((position, request, reply));
         Ok(())
     }
 
@@ -277,31 +283,30 @@ impl Run {
     }
 
     fn must_hold(&mut self, at: usize, operation: Operation) -> bool {
-        let ignores_freeze = self.breaks(Broken::FrozenSlotsAreServed);
-        let Leader { record, name, .. } = self.leader(at);
-        let is_frozen = record.frozen().is_some_and(|slots| match operation {
-            Operation::Put(_) if ignores_freeze => false,
-            Operation::Put(Write { key, .. }) | Operation::Get(key) => slots.contains(slot_of(key)),
-            Operation::Scan { .. } => true,
-        });
-        is_frozen || record.is_inherited_by(name)
+        let paused = self.leader(at).paused;
+        match operation {
+            Operation::Put(_) if self.breaks(Broken::PausedSlotsAreServed) => false,
+            Operation::Put(Write { key, .. }) | Operation::Get(key) => has(paused, key),
+            Operation::Scan { .. } => paused != 0 || self.leader(at).committed.is_provisional(),
+        }
     }
 
     fn owns(&mut self, at: usize, operation: Operation) -> bool {
         let leader = self.leader(at);
-        let (record, served) = (Rc::clone(&leader.record), leader.served);
+        let (record, served) = (Rc::clone(&leader.committed), leader.served);
         let key = match operation {
             Operation::Scan { epoch, .. } => {
                 return epoch == record.epoch || self.breaks(Broken::EpochIsNotChecked);
             }
             Operation::Get(_) if self.breaks(Broken::ReadsIgnoreTheRecord) => return true,
-            Operation::Put(Write { key, .. }) if self.breaks(Broken::FrozenSlotsAreServed) => {
-                return record.slots.contains(slot_of(key));
-            }
             Operation::Put(Write { key, .. }) | Operation::Get(key) => key,
         };
         has(served, key)
-            && self.servers[at].maps.owner(slot_of(key)).is_none_or(|it| it.id() == record.id())
+            && self.servers[at]
+                .maps
+                .map
+                .owner_of(slot_of(key))
+                .is_none_or(|it| it.id() == record.id())
     }
 
     /// A store's order of keys has nothing to do with their slots.
@@ -311,7 +316,7 @@ impl Run {
         let (end, mut keys, mut newest) = (KEYS.min(cursor + PAGE_KEYS), 0, 0);
         for key in (cursor..end).map(|place| place * 27 % KEYS) {
             let (id, position) = leader.values[key as usize];
-            if id != ABSENT && (shows_all || leader.record.slots.contains(slot_of(key))) {
+            if id != ABSENT && (shows_all || leader.committed.slots.contains(slot_of(key))) {
                 (keys, newest) = (keys | 1 << key, position.max(newest));
             }
         }

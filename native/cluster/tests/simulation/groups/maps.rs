@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use ferric_sharding::{Group, Map, Member, Owners, Phase, Record, SlotSet};
+use ferric_sharding::{Group, Map, Member, Record, SlotSet};
 
 use super::Run;
 use super::broken::Broken;
@@ -16,19 +16,12 @@ const EXCHANGE_MS: std::ops::Range<u64> = 100..900;
 pub struct MapCache {
     /// Shared between nodes that have the same one, which makes most exchanges cheap.
     pub map: Rc<Map>,
-    owners: Option<Owners>,
     /// The map on disk.
     pub saved: Rc<Map>,
     exchange_at: u64,
 }
 
 impl MapCache {
-    /// The entry of the group that has this slot.
-    pub fn owner(&mut self, slot: u16) -> Option<&Group> {
-        let position = self.owners.get_or_insert_with(|| self.map.owners()).of(slot)?;
-        Some(&self.map.groups()[position])
-    }
-
     pub fn merge(&mut self, other: &Rc<Map>) {
         if !Rc::ptr_eq(&self.map, other) {
             self.change(|map| map.merge(other).expect("a run has one family"));
@@ -42,12 +35,12 @@ impl MapCache {
     fn change(&mut self, change: impl FnOnce(&mut Map) -> bool) {
         let mut map = Map::clone(&self.map);
         if change(&mut map) {
-            (self.map, self.owners) = (Rc::new(map), None);
+            self.map = Rc::new(map);
         }
     }
 
     pub fn restart(&mut self) {
-        (self.map, self.owners) = (Rc::clone(&self.saved), None);
+        self.map = Rc::clone(&self.saved);
     }
 }
 
@@ -59,26 +52,22 @@ pub fn entry(epoch: u64, slots: &SlotSet, cluster: u64, names: Vec<String>) -> G
 impl Run {
     /// Enters the leader's own group into its map, and the group that it has handed slots to.
     pub fn describe(&mut self, at: usize, record: &Record) {
+        if record.family == 0 || record.is_provisional() {
+            return;
+        }
         let Some(status) = self.world.nodes[at].status() else { return };
-        let mut names: Vec<String> = status.members.into_iter().map(|it| it.name).collect();
-        names.retain(|name| !record.is_inherited_by(name));
-        let own = entry(record.epoch, &record.slots, self.tag(at), names);
-        let own = Group { leader: name_of(at), ..own };
-        let child = record.split.as_ref().and_then(|split| {
-            let Phase::HandedOver(tag) = split.phase else { return None };
-            let names = split.nodes.iter().map(|node| node.name.clone()).collect();
-            Some(entry(record.epoch, &split.slots, tag, names))
-        });
-        self.servers[at].maps.change(|map| {
-            map.describe(record.family, own) | child.is_some_and(|child| map.offer(&child))
-        });
+        let members =
+            status.members.into_iter().map(|it| Member { name: it.name, ..Member::default() });
+        let own = Group::of(record, self.tag(at));
+        let own = Group { leader: name_of(at), members: members.collect(), ..own };
+        self.servers[at].maps.change(|map| map.describe(record.family, own) | map.announce(record));
     }
 
     /// Whether every member of every group can route every slot.
     pub fn has_current_maps(&self) -> bool {
         let mut nodes = self.ledger.active().flat_map(|(_, group)| &group.nodes);
         nodes.all(|node| {
-            self.ledger.active().filter(|(_, it)| it.record.is_sharded()).all(|(_, group)| {
+            self.ledger.active().filter(|(_, it)| it.record.family != 0).all(|(_, group)| {
                 let known = self.servers[*node].maps.map.group(group.record.id());
                 known.is_some_and(|it| (it.epoch, it.cluster) == (group.record.epoch, group.tag))
             })

@@ -2,10 +2,11 @@
 
 use std::rc::Rc;
 
-use ferric_sharding::{Answer, Map};
+use ferric_sharding::Map;
 
 use super::coverage::Hit;
 use super::leader::{Reply, Request};
+use super::moves::{BUSY_MS, Letter};
 use super::{Due, Run};
 use crate::checks::Outcome;
 
@@ -21,11 +22,8 @@ pub enum Message {
         map: Rc<Map>,
         wants_reply: bool,
     },
-    /// The parent's leader asks a new node for its state.
-    Question,
-    Answer(Answer),
-    /// With the ID of the split.
-    Activate(u64, Rc<Map>),
+    Question(Letter<ferric_sharding::Request>),
+    Answer(Letter<ferric_sharding::Reply>),
 }
 
 pub struct Envelope {
@@ -62,6 +60,10 @@ impl Run {
             self.plan(process.paused_until - self.world.now, Due::Arrival(envelope));
             return Ok(());
         }
+        if matches!(envelope.message, Message::Question(_)) && !self.can_answer(envelope.to) {
+            self.plan(BUSY_MS, Due::Arrival(envelope));
+            return Ok(());
+        }
         let Envelope { from, to: at, message, .. } = envelope;
         self.world.trace(at);
         log::trace!("n{at} receives from n{from}: {message:?}");
@@ -75,9 +77,8 @@ impl Run {
                     self.send(at, from, Message::Map { map: own, wants_reply: false });
                 }
             }
-            Message::Question => self.answer(at, from),
-            Message::Answer(answer) => self.receive_answer(at, from, answer),
-            Message::Activate(id, map) => self.activate(at, id, &map),
+            Message::Question(letter) => self.answer(at, from, letter)?,
+            Message::Answer(letter) => self.receive_answer(at, letter),
         }
         Ok(())
     }

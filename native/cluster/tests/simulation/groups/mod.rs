@@ -1,6 +1,6 @@
-//! Groups that split under faults. The nodes are those of the simulation of a single group, with
-//! model stores; this module adds a model of the server around each. See "Simulation" in the README
-//! of `ferric-sharding`.
+//! Groups that are added and split, and move slots, under faults. The nodes are those of the
+//! simulation of a single group, with model stores; this module adds a model of the server around
+//! each. See "Simulation on Raft" in the README of `ferric-sharding`.
 
 mod broken;
 mod clients;
@@ -12,10 +12,10 @@ mod leader;
 mod ledger;
 mod maps;
 mod messages;
+mod moves;
 mod operator;
-mod regressions;
-mod splitter;
 mod tests;
+mod transfer;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,28 +30,30 @@ use broken::Broken;
 use clients::{Client, Clients};
 use cold_start::{Backup, ColdStarts};
 use coverage::{Coverage, Stages};
-use keys::{ABSENT, KEYS, has};
+use keys::{ABSENT, COPIED, KEYS, has};
 use leader::Leader;
 use ledger::Ledger;
 use maps::MapCache;
 use messages::Envelope;
+use moves::Drivers;
 use operator::Operator;
-use splitter::Splitter;
 
 const MAX_GROUPS: usize = 16;
 /// The seeds that are multiples of this go on until they have [`MAX_GROUPS`].
 const LARGE_RUN_INTERVAL: u64 = 100;
-/// The time that the groups have to finish their splits and serve once faults have stopped.
+/// The time that the groups have to finish their moves and serve once faults have stopped.
 const RECOVERY_MS: u64 = 60_000;
 /// The longest time for which a server overlooks a commit or a change of its role.
 const POLL_MS: u64 = 12;
 
 /// The random parameters of one run.
 struct Scenario {
-    /// The operator splits until there are this many groups.
+    /// The operator adds groups until there are this many.
     groups: usize,
     /// It continues after the faults have stopped.
     insists: bool,
+    /// The moves that it plans besides the splits.
+    moves: usize,
     /// The possible numbers of nodes in a group.
     sizes: &'static [usize],
     election_ms: u64,
@@ -62,7 +64,7 @@ struct Scenario {
     fault_rarity: u32,
     /// The share of stages that begin with a fault.
     aimed_faults: f64,
-    /// How long a round of the splitter waits for answers.
+    /// How long a mover waits for a reply while there are faults.
     answer_timeout_ms: u64,
     /// Multiplies the time between two exchanges of maps.
     map_delay: u64,
@@ -79,13 +81,14 @@ impl Scenario {
         Scenario {
             groups: if is_large { MAX_GROUPS } else { [2, 2, 3, 3, 4][rng.usize(..5)] },
             insists: is_large,
+            moves: rng.usize(1..5) * if is_large { 5 } else { 1 },
             sizes: sizes[rng.usize(..4)],
             election_ms: [400, 1000, 1000][rng.usize(..3)],
             fault_phase_ms: if is_large { 40_000 } else { rng.u64(4000..20_000) },
             faults: rng.u32(..) | rng.u32(..),
             fault_rarity: [20, 60, 200][rng.usize(..3)],
             aimed_faults: [0.15, 0.3, 0.6][rng.usize(..3)],
-            answer_timeout_ms: [150, 250, 1500][rng.usize(..3)],
+            answer_timeout_ms: [250, 500, 1500][rng.usize(..3)],
             map_delay: [1, 1, 5][rng.usize(..3)],
             trim_keys: [6, 16, 32][rng.usize(..3)],
             page_ms: [20, 200][rng.usize(..2)],
@@ -96,10 +99,13 @@ impl Scenario {
 /// Event counts, summed over runs.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Totals {
+    handovers: u64,
     splits: u64,
     aborts: u64,
-    /// Attempts to abort a split because it was frozen for too long.
-    timeouts: u64,
+    /// Moves that a target has given up alone.
+    abandoned: u64,
+    /// Sessions that have begun at a checkpoint.
+    resumed: u64,
     /// Runs that have ended with [`MAX_GROUPS`].
     large_runs: u64,
     writes: u64,
@@ -109,8 +115,6 @@ struct Totals {
     declined: u64,
     elections: u64,
     snapshots: u64,
-    /// Transfers to a learner that has missed its fork.
-    fork_snapshots: u64,
     cold_starts: ColdStarts,
     simulated_ms: u64,
 }
@@ -119,12 +123,18 @@ struct Totals {
 enum Due {
     /// The operator, the faults and the clients take their turn.
     Turn,
-    /// A fault for the split of this group.
+    /// A fault for the move of this group.
     Fault(usize),
     Client(Client),
     /// With the number of an attempt.
     Timeout(u64),
     Arrival(Envelope),
+    /// A step of a mover, if it still awaits that number.
+    Step {
+        at: usize,
+        number: u64,
+        reply: Option<ferric_sharding::Reply>,
+    },
 }
 
 /// What a node has besides its state machine and its store.
@@ -133,7 +143,7 @@ struct Server {
     start_count: u32,
     maps: MapCache,
     leader: Option<Leader>,
-    splitter: Splitter,
+    drivers: Drivers,
 }
 
 struct Run {
@@ -152,13 +162,13 @@ struct Run {
     /// Ordered by time and then by scheduling order.
     queue: BTreeMap<(u64, u64), Due>,
     scheduled: u64,
+    /// The calls of movers and receivers that have not returned.
+    waiting_calls: usize,
 }
 
 impl Run {
     fn new(seed: u64, broken: Option<Broken>, totals: Totals, coverage: Coverage) -> Run {
-        let below = broken.filter(|it| *it == Broken::ParentIsHeard);
-        let below = below.map(|_| crate::broken::Broken::OldClusterIsHeard);
-        let mut world = World::new(seed, Kind::Model, below, &mut Summary::default());
+        let mut world = World::new(seed, Kind::Model, None, &mut Summary::default());
         let scenario = Scenario::new(seed, &mut world.rng);
         world.nodes.clear();
         world.journal = Some(Vec::new());
@@ -181,6 +191,7 @@ impl Run {
             totals,
             queue: BTreeMap::new(),
             scheduled: 0,
+            waiting_calls: 0,
         }
     }
 
@@ -200,7 +211,7 @@ impl Run {
         }
         self.world.end_faults()?;
         let end = self.world.now + RECOVERY_MS;
-        self.pass_until(end, "the end of all splits", Run::is_restored)?;
+        self.pass_until(end, "the end of all moves", Run::is_restored)?;
         if self.breaks(Broken::ListedNodesAreNotAsked) {
             // The fault that exposes this rule is too rare otherwise.
             (0..self.servers.len()).try_for_each(|at| self.lose_map(at))?;
@@ -245,7 +256,7 @@ impl Run {
             let (server, node) = (&mut self.servers[at], &self.world.nodes[at]);
             if std::mem::replace(&mut server.start_count, node.start_count) != node.start_count {
                 server.maps.restart();
-                server.splitter = Splitter::default();
+                server.drivers = Drivers::default();
             }
             self.follow_role(at);
             if self.servers[at].leader.is_some() && self.is_running(at) {
@@ -254,6 +265,7 @@ impl Run {
                 self.follow_role(at);
             }
         }
+        self.ledger.update(&mut self.world)?;
         self.check_leaders()?;
         for group in self.update_stages() {
             if self.world.injects_faults {
@@ -268,6 +280,7 @@ impl Run {
             Due::Fault(group) => self.inject_into(group)?,
             Due::Client(client) => self.enter(client),
             Due::Timeout(attempt) => self.time_out(attempt),
+            Due::Step { at, number, reply } => self.step_mover(at, number, reply)?,
             Due::Arrival(envelope) => self.arrive(envelope)?,
         }
         Ok(())
@@ -301,7 +314,7 @@ impl Run {
         self.inject_faults()
     }
 
-    /// Whether no command and no split is left, and each group has only its own nodes, which have
+    /// Whether no command and no move is left, and each group has only its own nodes, which have
     /// all committed its whole log.
     fn is_restored(&self) -> bool {
         self.clients.running == 0
@@ -321,7 +334,7 @@ impl Run {
                     self.serves(*node)
                         && status.is_some_and(|it| it.members.len() == group.nodes.len())
                 };
-                (group.record.split.is_none() && group.record.trim.is_none())
+                group.record.check_is_idle().is_ok()
                     && group.nodes.iter().all(is_current)
                     && group.nodes.iter().any(is_alone)
                     && self.is_intact(at)
@@ -335,7 +348,7 @@ impl Run {
             for (node, key) in group.nodes.iter().flat_map(|it| (0..KEYS).map(move |key| (it, key)))
             {
                 let store = self.world.nodes[*node].store().expect("it is restored");
-                let found = store.borrow().engine.read(key).map(|(id, _)| id);
+                let found = store.borrow().engine.read(key).map(|(id, _)| id & !COPIED);
                 if has(own, key) && found != Some(self.ledger.values[key as usize]) {
                     return Err(format!("lost write: n{node} has {found:?} for key {key}"));
                 } else if !has(own, key) && found != Some(ABSENT) {

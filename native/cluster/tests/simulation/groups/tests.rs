@@ -29,7 +29,8 @@ fn run(seed: u64, broken: Option<Broken>, report: &mut Report) -> Outcome {
     totals.large_runs += u64::from(ledger.active().count() == MAX_GROUPS);
     totals.elections += world.summary.elections;
     totals.snapshots += world.summary.snapshots;
-    totals.fork_snapshots += world.summary.fork_snapshots;
+    totals.handovers += ledger.handovers;
+    totals.aborts += ledger.aborts;
     totals.simulated_ms += world.now;
     *report = Report { totals, coverage };
     let outcome = outcome.unwrap_or_else(|_| Err("panic: see above".into()));
@@ -41,13 +42,13 @@ fn hold_invariants(seeds: Range<u64>, report: &mut Report) {
         run(*seed, None, report).inspect_err(|error| println!("seed {seed}: {error}")).is_err()
     };
     let failed: Vec<u64> = seeds.filter(fails).take(MAX_FAILURES).collect();
-    let repeat = "scripts/check simulate --split-seed";
+    let repeat = "scripts/check simulate --group-seed";
     assert!(failed.is_empty(), "{failed:?} failed; repeat with `{repeat}`");
 }
 
 #[test]
-fn splits_keep_their_invariants_under_faults() {
-    let (mut seeds, mut report) = (seeds("FERRIC_TEST_SPLITS", QUICK_SEEDS), Report::default());
+fn moves_keep_their_invariants_under_faults() {
+    let (mut seeds, mut report) = (seeds("FERRIC_TEST_GROUPS", QUICK_SEEDS), Report::default());
     hold_invariants(seeds.clone(), &mut report);
     let is_complete = seeds.end - seeds.start >= QUICK_SEEDS;
     // A quick run may miss one of the rarer combinations.
@@ -58,16 +59,16 @@ fn splits_keep_their_invariants_under_faults() {
         hold_invariants(seeds.end..seeds.end + 1, &mut report);
         seeds.end += 1;
     }
-    println!("Splits, seeds {seeds:?}: {:?}\n{}", report.totals, report.coverage);
+    println!("Groups, seeds {seeds:?}: {:?}\n{}", report.totals, report.coverage);
     assert!(!is_complete || report.coverage.missing().is_empty(), "a fault has missed a stage");
-    assert!(!is_complete || report.totals.fork_snapshots > 0 && report.totals.timeouts > 0);
+    assert!(!is_complete || report.totals.abandoned > 0 && report.totals.resumed > 0);
     assert!(!is_complete || report.totals.cold_starts.has_every_kind());
     let large = seeds.filter(|seed| seed.is_multiple_of(LARGE_RUN_INTERVAL));
     assert_eq!(report.totals.large_runs, large.count() as u64);
 }
 
 #[test]
-fn a_seed_repeats_its_splits() {
+fn a_seed_repeats_its_moves() {
     let report = |seed| {
         let mut report = Report::default();
         (run(seed, None, &mut report), report)
@@ -77,7 +78,7 @@ fn a_seed_repeats_its_splits() {
 
 #[test]
 fn broken_rules_of_sharding_are_caught() {
-    assert!((1..=9).all(|invariant| RULES.iter().any(|rule| rule.1 == invariant)));
+    assert!((1..=8).all(|invariant| RULES.iter().any(|rule| rule.1 == invariant)));
     let only: Option<String> = from_env("FERRIC_TEST_RULE");
     let is_missed = |(rule, _, expected, likely): &&(Broken, u8, &str, u64)| {
         let mut seeds =

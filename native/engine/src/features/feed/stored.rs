@@ -1,6 +1,6 @@
 //! Reads the log as changes of how values are stored, for a store that keeps copies of some.
 
-use super::{FeedError, Reader, spaces};
+use super::{Event, FeedError, Reader, spaces};
 use crate::Lsn;
 use crate::format::meta::Meta;
 use crate::format::record::Kind;
@@ -25,8 +25,10 @@ pub enum Stored<'a> {
     Page(PageId, &'a [u8]),
     /// A holder of pages, which may lie between them and their delta.
     Holder,
-    /// Key spaces were flushed or swapped.
-    Rearranged,
+    /// The key space was emptied.
+    Flushed { space: u16 },
+    /// Key spaces were swapped.
+    Swapped,
     /// Anything else.
     Nothing,
 }
@@ -47,8 +49,11 @@ impl Reader<'_> {
         self.keeps_changes = true;
         let mut header = self.read_record()?;
         if header.kind == Kind::Spaces {
-            let has_events = self.next_of_table(&header)? != super::Event::Nothing;
-            return Ok(Some(if has_events { Stored::Rearranged } else { Stored::Nothing }));
+            return Ok(Some(match self.next_of_table(&header)? {
+                Event::Nothing => Stored::Nothing,
+                Event::Flush { space } => Stored::Flushed { space },
+                _ => Stored::Swapped,
+            }));
         }
         let is_unchanged =
             header.space == UNCHANGED.space && self.record.starts_with(UNCHANGED.key);

@@ -91,6 +91,23 @@ impl Access<'_> {
         self.core.keyspace.spaces().logged.lock().next
     }
 
+    /// The key spaces that were emptied since [`Access::flush_count`] returned `count`, and the
+    /// current count.
+    pub fn flushed_since(&self, count: u32) -> (Vec<u16>, u32) {
+        let table = self.core.keyspace.spaces().logged.lock();
+        let flushed = (0..).zip(&table.ids).filter(|(_, generation)| **generation >= count);
+        (flushed.map(|(space, _)| space).collect(), table.next)
+    }
+
+    /// [`Access::read_ahead`] for at most `max_bytes`.
+    pub fn read_ahead_up_to(&mut self, max_bytes: usize, note: impl FnOnce(&mut Self)) {
+        self.read_ahead(|access| {
+            let max_bytes = u32::try_from(max_bytes).unwrap_or(u32::MAX);
+            access.missing.max_ahead_bytes = access.missing.max_ahead_bytes.min(Some(max_bytes));
+            note(access);
+        });
+    }
+
     /// Passes further pages of a value to `visit`, until that returns false. Returns whether all
     /// have been read. Waits for the disk.
     ///

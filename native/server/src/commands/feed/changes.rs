@@ -202,7 +202,12 @@ impl Page {
                         let first = signer.for_timeline(split.child).sign(&split.position, false);
                         events::write_split(&mut self.encoded, &split.slots, &first);
                     }
-                    Turn::Move(handover) => events::write_move(&mut self.encoded, handover),
+                    Turn::SplitOff(it) => {
+                        events::write_split(&mut self.encoded, &it.slots, &it.first_cursor);
+                    }
+                    Turn::Move(handover) | Turn::Origin(handover) => {
+                        events::write_move(&mut self.encoded, handover)
+                    }
                 }
                 (self.len, self.cursor.owes_sync) = (self.len + 1, true);
             }

@@ -131,10 +131,8 @@ impl<'c> Batch<'c> {
         // An operator's commands keep working until there really are several groups.
         let is_sharded = routes.is_sharded || routes.record.is_sharded();
         if violation == Violation::NoGroup && entry.has(Flag::Admin) && !is_sharded {
-            return routes
-                .record
-                .frozen()
-                .map(|_| self.fail(entry, violation.error(entry).as_bytes()));
+            let is_paused = routes.is_paused || routes.record.frozen().is_some();
+            return is_paused.then(|| self.fail(entry, violation.error(entry).as_bytes()));
         }
         let refused = routes.is_strict.then(|| violation.error(entry));
         if !std::mem::replace(&mut self.session.running.has_violation, true) {

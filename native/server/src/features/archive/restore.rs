@@ -226,7 +226,8 @@ fn remove_timeline(io: &dyn Io, dir: &Path) -> std::io::Result<()> {
 /// Returns the group's record.
 fn forget_split(engine: &Engine) -> Result<Record, String> {
     let mut record = stored::read(engine)?;
-    if record.split.take().is_some() {
+    let is_copying = record.of_new_group().is_some();
+    if record.split.take().is_some() || record.outgoing.take_if(|_| is_copying).is_some() {
         stored::write(engine, &record)?;
     }
     Ok(record)

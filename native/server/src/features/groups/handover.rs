@@ -56,6 +56,9 @@ pub(super) fn take_slots(
     let groups = (incoming.source, before.id);
     let record = commit(server, before, after, incoming.id, groups, &incoming.slots, Vec::new());
     resume_slots(server);
+    if before.inherits_archive && record.is_ok() {
+        server.archiving().inspect(|archiving| archiving.take_over_for_new_group());
+    }
     server.field_expiry().request_scan();
     record.inspect(|_| log::info!("this group now serves the slots {}", incoming.slots))
 }

@@ -13,7 +13,7 @@ pub(crate) mod start;
 pub(crate) mod survey;
 pub(crate) mod trim;
 
-use ferric_sharding::{Cause, Record};
+use ferric_sharding::{Cause, Change, Record};
 
 use crate::node::catalog::copied::copy_first_catalog;
 use crate::node::catalog::libraries::copy_first_libraries;
@@ -31,6 +31,12 @@ use trim::compact_after_trim;
 /// # Errors
 /// What has failed. The next call tries again.
 pub fn tend_groups(server: &Server) -> Result<(), String> {
+    let had_lease = server.serves();
+    // The end of a leadership is no failure of this work.
+    tend(server).or_else(|why| if had_lease && !server.serves() { Ok(()) } else { Err(why) })
+}
+
+fn tend(server: &Server) -> Result<(), String> {
     let mut upkeep = server.groups().changing.lock();
     let saved = save_map(server, &mut upkeep.saved).and(capacity::tend_exemption(server));
     tend_reminder(server);
@@ -61,7 +67,7 @@ fn correct_record_with(server: &Server, accepts_loss: bool) -> Result<Record, St
         return handover::take_slots(server, &record, taken);
     }
     let corrected = server.groups().sources.lock().knowledge.correction(server.node_name());
-    let Some(corrected) = corrected else { return Ok(record) };
+    let Some(corrected) = corrected else { return abort_restored_split(server, record) };
     let is_refused = !accepts_loss && !corrected.slots.without(&record.slots).is_empty();
     change_routes(server, |Sources { knowledge, .. }| {
         let entry = knowledge.map.group(record.id).filter(|_| is_refused).cloned();
@@ -84,4 +90,15 @@ fn correct_record_with(server: &Server, accepts_loss: bool) -> Result<Record, St
         deleted.unwrap_or_default()
     );
     commit_record(server, &record, corrected, Cause::Correction)
+}
+
+/// The new nodes of a split belong to the cluster that has planned it, which may still be running.
+fn abort_restored_split(server: &Server, record: Record) -> Result<Record, String> {
+    let is_restored = record.new_group().is_some_and(|it| it.source_cluster != server.gate().tag());
+    if !is_restored || record.of_new_group().is_none() {
+        return Ok(record);
+    }
+    log::warn!("aborting the split that was in progress before this group was restored");
+    let aborted = record.apply(Change::Abort, server.node_name())?;
+    commit_record(server, &record, aborted, Cause::Step)
 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use ferric_engine::Op;
 use ferric_runtime::{thread, time};
-use ferric_sharding::{Cause, Change, Knowledge, MAX_GROUPS, MoveChange, Record, Split};
+use ferric_sharding::{Cause, Change, Knowledge, MAX_GROUPS, MoveChange, Record};
 use ferric_values::string;
 
-use super::feed::note_split_in_feed;
+use super::feed::note_activation;
 use crate::base::clock::steady_ms;
 use crate::node::catalog::explain;
 use crate::node::context::Fault;
@@ -110,15 +110,9 @@ pub fn change_group(server: &Server, change: Change) -> Result<Record, String> {
     if after == before {
         return Ok(after);
     }
-    if after.frozen().is_some()
-        && before.frozen().is_none()
-        && !freeze(server, |it| it.set_record(Some(after.clone())))
-    {
-        refresh_record(server)?;
-        return Err("a long command is still running on the leader".into());
+    if before.is_inherited_by(server.node_name()) {
+        note_activation(server)?;
     }
-    note_split_in_feed(server, &before, &after)?;
-    // If this fails, slots stay frozen until the next refresh finds what has been committed.
     commit_record(server, &before, after, Cause::Step)
 }
 
@@ -128,37 +122,26 @@ pub fn change_group(server: &Server, change: Change) -> Result<Record, String> {
 /// Why the change is refused.
 pub fn check_change(server: &Server, record: &Record, change: &Change) -> Result<(), String> {
     let (routes, is_migrating) = (server.groups().routes.load(), server.engine().has_source());
-    let is_plan = matches!(change, Change::Plan(_) | Change::Move(MoveChange::Plan(_)));
+    let is_plan = matches!(change, Change::Move(MoveChange::Plan(_)));
     if let Some(loss) = routes.loss().filter(|_| is_plan) {
         return Err(loss);
     }
     Err(match change {
-        Change::Plan(_) | Change::Freeze(_) if is_migrating => {
-            "a group cannot be split during a live migration".into()
-        }
         Change::Move(MoveChange::Plan(_) | MoveChange::Accept(_)) if is_migrating => {
             "slots cannot move during a live migration".into()
         }
-        Change::Move(MoveChange::Plan(planned)) if routes.map.group(planned.target).is_none() => {
-            format!("there is no group {}", planned.target)
-        }
-        Change::Plan(_) if routes.map.groups().len() >= MAX_GROUPS => {
-            format!("a cluster has at most {MAX_GROUPS} groups")
-        }
-        Change::Plan(Split { slots, .. }) if record.split.is_none() => {
-            let is_used =
-                |id: &u16| routes.map.has_id(*id) || record.children.iter().any(|it| it.0 == *id);
-            let Some(id) = slots
-                .first()
-                .filter(|id| *id != record.id && record.slots.contains(*id))
-                .filter(is_used)
-            else {
-                return Ok(());
-            };
-            format!(
+        // The record itself refuses it, unless it is the same plan again.
+        Change::Move(MoveChange::Plan(_)) if record.outgoing.is_some() => return Ok(()),
+        Change::Move(MoveChange::Plan(planned)) => match (&planned.new_group, planned.target) {
+            (None, id) if routes.map.group(id).is_none() => format!("there is no group {id}"),
+            (Some(_), _) if routes.map.groups().len() >= MAX_GROUPS => {
+                format!("a cluster has at most {MAX_GROUPS} groups")
+            }
+            (Some(_), id) if record.is_id_used(id, &routes.map) => format!(
                 "a split names its group after its lowest slot, and {id} is taken; leave that slot out"
-            )
-        }
+            ),
+            _ => return Ok(()),
+        },
         Change::Move(MoveChange::Close) if record.slots.is_empty() && !record.is_closed => {
             let late =
                 server.with_access(|it| handovers::late_consumer(it, server.engine().timeline()));

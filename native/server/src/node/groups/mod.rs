@@ -1,6 +1,6 @@
 //! What routing needs of a cluster of several groups. [`crate::features::groups`] has the rest.
 //!
-//! A leader keeps its group's record in memory. Only a freeze takes effect before it is committed,
+//! A leader keeps its group's record in memory. Only a pause takes effect without being committed,
 //! so whatever a leader serves or tells others is committed. Every node keeps a map of all groups.
 
 pub(crate) mod place;
@@ -80,7 +80,7 @@ pub(crate) fn describe_with(
     put: fn(&mut Map, u64, Group) -> bool,
 ) -> bool {
     let (name, knowledge) = (server.node_name(), &mut sources.knowledge);
-    let record = knowledge.record().filter(|it| it.family != 0 && !it.is_inherited_by(name));
+    let record = knowledge.record().filter(|it| it.family != 0 && !it.is_unannounced(name));
     let Some(record) = record else { return false };
     let (family, cluster) = (record.family, knowledge.tag);
     let mut members = server.gate().group_members();

@@ -14,8 +14,13 @@ use super::splits::{self, Split};
 
 /// A change of the group's slots.
 pub(crate) enum Turn {
+    /// Of release 0.2.0 or 0.3.0.
     Split(Split),
     Move(Handover),
+    /// The move of a split, in its source.
+    SplitOff(Handover),
+    /// The same in its new group, whose feed begins there without an event.
+    Origin(Handover),
 }
 
 pub(crate) struct Coverage {
@@ -25,12 +30,21 @@ pub(crate) struct Coverage {
 }
 
 impl Turn {
+    fn of(handover: Handover, record: &Record) -> Turn {
+        if record.children.contains(&(handover.target, handover.id)) {
+            Turn::SplitOff(handover)
+        } else if record.origin != 0 && record.origin == handover.id {
+            Turn::Origin(handover)
+        } else {
+            Turn::Move(handover)
+        }
+    }
+
     /// The first frame after it.
     fn frame(&self) -> u64 {
         match self {
-            Turn::Split(Split { position, .. }) | Turn::Move(Handover { position, .. }) => {
-                position.next_frame()
-            }
+            Turn::Split(split) => split.position.next_frame(),
+            Turn::Move(it) | Turn::SplitOff(it) | Turn::Origin(it) => it.position.next_frame(),
         }
     }
 }
@@ -50,7 +64,8 @@ impl Coverage {
         let moves =
             moves.into_iter().filter(|it| it.timeline == timeline && it.epoch <= record.epoch);
         let splits = splits::read(access)?.into_iter().filter(|it| it.parent == timeline);
-        let mut all: Vec<Turn> = moves.map(Turn::Move).chain(splits.map(Turn::Split)).collect();
+        let moves = moves.map(|handover| Turn::of(handover, record));
+        let mut all: Vec<Turn> = moves.chain(splits.map(Turn::Split)).collect();
         all.retain(|turn| turn.frame() >= frame);
         all.sort_by_key(|turn| Reverse(turn.frame()));
         let (mut slots, mut turns) = (record.slots.clone(), Vec::new());
@@ -59,7 +74,8 @@ impl Coverage {
                 Turn::Split(split) if !split.has_left(&slots) => continue,
                 Turn::Split(split) => slots.union(&split.slots),
                 Turn::Move(moved) if moved.source == record.id => slots.union(&moved.slots),
-                Turn::Move(moved) => slots.without(&moved.slots),
+                Turn::SplitOff(moved) => slots.union(&moved.slots),
+                Turn::Move(moved) | Turn::Origin(moved) => slots.without(&moved.slots),
             };
             turns.push((turn, slots.clone()));
         }
@@ -76,8 +92,9 @@ impl Coverage {
         self.slots_at(frame).contains(slot_of(key))
     }
 
-    /// The change that lies just before this frame.
+    /// The change that lies just before this frame, if it has an event.
     pub(crate) fn turn_before(&self, frame: u64) -> Option<&Turn> {
-        self.turns.iter().map(|(turn, _)| turn).rfind(|turn| turn.frame() == frame)
+        let mut turns = self.turns.iter().map(|(turn, _)| turn);
+        turns.rfind(|turn| turn.frame() == frame && !matches!(turn, Turn::Origin(_)))
     }
 }

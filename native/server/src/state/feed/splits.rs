@@ -1,4 +1,4 @@
-//! Where in its log a group has lost slots.
+//! Where in its log a group has lost slots in a split of release 0.2.0 or 0.3.0.
 //!
 //! A split's position is the end of the log when its slots were frozen. Both groups have that
 //! frame, and no reader runs while slots are frozen. So the parent's feed has the moved keys
@@ -28,15 +28,6 @@ impl Split {
         self.slots.intersection(own).is_empty()
     }
 
-    fn encode(&self, out: &mut Vec<u8>) {
-        let mut position = Vec::new();
-        self.position.encode(&mut position);
-        out.extend([self.parent.0, self.child.0].map(u64::to_le_bytes).as_flattened());
-        for field in [self.slots.to_string().as_bytes(), &position] {
-            out.extend((field.len() as u32).to_le_bytes().iter().chain(field));
-        }
-    }
-
     fn decode(bytes: &mut &[u8]) -> Option<Split> {
         let mut number = || Some(u64::from_le_bytes(bytes.split_off(..8)?.try_into().ok()?));
         let (parent, child) = (Timeline(number()?), Timeline(number()?));
@@ -60,8 +51,7 @@ pub(crate) fn read(access: &mut Access<'_>) -> Result<Vec<Split>, Fault> {
     Ok(splits)
 }
 
-pub(crate) fn write(access: &mut Access<'_>, splits: &[Split]) -> Outcome {
-    let (key, mut bytes) = (access.reserved_key(KEY), Vec::new());
-    splits.iter().for_each(|split| split.encode(&mut bytes));
-    Ok(access.acquire(&key)?.put(&key, string::meta(0), &bytes)?)
+pub(crate) fn clear(access: &mut Access<'_>) -> Outcome {
+    let key = access.reserved_key(KEY);
+    Ok(access.acquire(&key)?.put(&key, string::meta(0), &[])?)
 }

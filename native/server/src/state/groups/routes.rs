@@ -59,7 +59,9 @@ impl Routes {
         let own = map.groups().iter().position(|group| group.cluster == *tag);
         let is_sharded = map.is_sharded() || own.is_none() && !map.groups().is_empty();
         let is_paused = knowledge.paused.is_some();
-        let (is_whole, owners) = (served == record.slots && !is_paused, map.owners());
+        // Until it has a map, a split's new group would pass for a cluster that was never split.
+        let is_whole = served == record.slots && !is_paused && !record.is_provisional();
+        let owners = map.owners();
         Routes {
             encoded: if map.groups().is_empty() { [].into() } else { map.encode().into() },
             map: map.clone(),

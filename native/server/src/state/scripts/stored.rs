@@ -37,6 +37,12 @@ fn split_version(value: &[u8]) -> (u64, &[u8]) {
     (u64::from_le_bytes(*version), texts)
 }
 
+/// One key and value that give a new store these libraries, if there are any.
+pub(crate) fn packed(libraries: &Libraries) -> Option<(&'static [u8], Vec<u8>)> {
+    let texts = Some(libraries.texts()).filter(|texts| !texts.is_empty())?;
+    Some((VERSION, [&libraries.version().to_le_bytes()[..], &texts].concat()))
+}
+
 /// Reads all libraries. Only for threads that may block.
 ///
 /// # Errors

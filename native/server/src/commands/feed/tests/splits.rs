@@ -1,10 +1,11 @@
-//! The feed across a split, on one server that plays the parent, and a copy that plays the child.
+//! The feed of stores that release 0.3.0 has split.
 
-use ferric_sharding::{Change, Node, Phase, Split};
+use ferric_sharding::{Change, Phase};
 
 use super::*;
 use crate::features::groups::record::{change_group, group_record};
 use crate::features::groups::trim::trim_group;
+use crate::testing::splits::store_earlier_split;
 
 const ID: u64 = 7;
 /// Of the keys `a` and `b`, this has the slot of `a`.
@@ -14,14 +15,21 @@ fn change(store: &Store, change: Change) {
     change_group(&store.server, change).expect("allowed");
 }
 
+/// Stores the split's position as that release does. Both groups have the same timeline here.
 fn freeze(store: &Store) {
-    let nodes = vec![Node { name: "new".into(), address: "host:1".into() }];
-    let slots = MOVED.parse().expect("slots");
-    change(
-        store,
-        Change::Plan(Split { id: ID, slots, nodes, trim_rate: 0, phase: Phase::Copying }),
-    );
-    change(store, Change::Freeze(ID));
+    let engine = store.server.engine();
+    let mut position = Vec::new();
+    engine.feed_position(engine.written(), true).expect("readable").encode(&mut position);
+    let mut list = engine.timeline().0.to_le_bytes().repeat(2);
+    for field in [MOVED.as_bytes(), &position] {
+        list.extend((field.len() as u32).to_le_bytes().iter().chain(field));
+    }
+    let written = store.server.with_access(|access| {
+        let key = access.reserved_key(b"feed splits");
+        Ok(access.acquire(&key)?.put(&key, ferric_values::string::meta(0), &list)?)
+    });
+    written.expect("written");
+    store_earlier_split(&store.server, Phase::Frozen);
 }
 
 fn trim(store: &Store) {
@@ -36,7 +44,7 @@ fn a_split_is_announced_once_and_its_trim_has_no_events() {
     let start = store.cursor();
     store.write("SET a 1; SET b 1");
     freeze(&store);
-    change(&store, Change::HandOver(ID, 9));
+    store_earlier_split(&store.server, Phase::HandedOver(9));
     trim(&store);
     assert_eq!(store.server.engine().stats().keys, 1);
     store.write("SET b 2");
@@ -59,9 +67,7 @@ fn an_aborted_split_leaves_the_feed_alone() {
     change(&store, Change::Abort);
     change(&store, Change::Finish(ID));
     store.write("SET a 1");
-    freeze(&store);
-    change(&store, Change::HandOver(ID, 9));
-    assert_eq!(store.events(&mut cursor, ""), "set 0 a string nil 1, |, split, |");
+    assert_eq!(store.events(&mut cursor, ""), "set 0 a string nil 1, |");
 }
 
 #[test]
@@ -72,8 +78,7 @@ fn a_new_group_continues_at_the_announced_cursor_with_the_named_consumers() {
     freeze(&parent);
     let options = ServerOptions { node: Some("new".into()), ..ServerOptions::default() };
     let mut child = Store(Fixture::over_with(parent.disk.snapshot(), options, manual));
-    child.server.engine().begin_timeline(ferric_engine::history::Timeline(9));
-    change(&parent, Change::HandOver(ID, 9));
+    store_earlier_split(&parent.server, Phase::HandedOver(9));
     change(&child, Change::Activate(ID));
     trim(&child);
     child.write("SET a 2");
@@ -84,7 +89,6 @@ fn a_new_group_continues_at_the_announced_cursor_with_the_named_consumers() {
         (&*split["group"], child.say("FERRICSTORE.CONSUMER GET search")),
         ("8192", first.clone())
     );
-    assert!(parent.say(&format!("FERRICSTORE.CHANGES {first}")).contains("another group"));
     assert_eq!(child.events(&mut first, ""), "set 0 a string nil 2, |");
 }
 
@@ -93,7 +97,7 @@ fn a_single_server_on_a_groups_store_says_so_and_hides_the_moved_keys() {
     let mut store = open(SimIo::new());
     store.write("SET a 1; SET b 1");
     freeze(&store);
-    change(&store, Change::HandOver(ID, 9));
+    store_earlier_split(&store.server, Phase::HandedOver(9));
     let mut alone = open(store.disk.snapshot());
     assert_eq!(alone.say("KEYS *"), "b");
     assert!(alone.say("INFO cluster").contains("ferricstore_group_slots:8192"));

@@ -2,47 +2,39 @@
 
 use ferric_archive::Role;
 use ferric_archive::restore::histories;
-use ferric_engine::history::Timeline;
-use ferric_sharding::{Change, Node, Phase, Split};
+use ferric_sharding::Phase;
 
 use super::*;
 use crate::features::archive::{archive_of, archive_status, flush_archive};
-use crate::features::groups::record::{change_group, stored_group_record};
+use crate::features::groups::moving::{MoveStep, Moves};
+use crate::features::groups::record::{lead_group, stored_group_record};
+use crate::testing::splits::{new_group_disk, plan_split, store_earlier_split};
 
-fn change(fixture: &Fixture, change: Change) {
-    change_group(&fixture.server, change).expect("allowed");
-}
-
-/// A server with the keys `a` and `b`, which is giving the slot of `a` to the node `new`.
-fn frozen(dir: &ArchiveDir) -> Fixture {
+/// A server with the keys `a` and `b`, which is giving the slot of `a` to a new group.
+fn splitting(dir: &ArchiveDir) -> Fixture {
     let mut parent = start(SimIo::new(), dir.options(false));
     parent.run("MSET a 1 b 1");
-    let nodes = vec![Node { name: "new".into(), address: "host:1".into() }];
-    let slots = "8192-16383".parse().expect("slots");
-    change(
-        &parent,
-        Change::Plan(Split { id: 7, slots, nodes, trim_rate: 0, phase: Phase::Copying }),
-    );
-    change(&parent, Change::Freeze(7));
+    plan_split(&parent.server, 7, "8192-16383");
     assert!(flush_archive(&parent.server, TIMEOUT));
     parent
 }
 
 #[test]
-fn a_new_group_archives_only_to_its_own_folder_and_only_once_it_has_its_slots() {
+fn a_new_group_archives_only_to_its_own_folder_and_only_once_it_has_its_data() {
     let dir = ArchiveDir::new();
-    let parent = frozen(&dir);
-    // A new node has its parent's log, and none of the files that belong to the parent's directory.
-    let disk = parent.disk.snapshot();
-    for name in [ferric_engine::origin::ARCHIVE_MARKER, ferric_engine::history::TIMELINE_FILE] {
-        disk.remove(&Path::new(DIR).join(name)).expect("it exists");
-    }
+    let parent = splitting(&dir);
+    let disk = new_group_disk(&parent.server, 7, DIR);
     let mut child = start(disk, ServerOptions { node: Some("new".into()), ..dir.options(false) });
-    child.server.engine().begin_timeline(Timeline(9));
-    child.server.forked();
     assert!(child.run("FERRICSTORE.TAKEOVER").starts_with("-TRYAGAIN"));
-    change(&parent, Change::HandOver(7, 9));
-    change(&child, Change::Activate(7));
+    lead_group(&child.server).expect("readable");
+    let [source, target]: [Moves; 2] = Default::default();
+    let mut reply = Vec::new();
+    eventually("the slots have moved", || {
+        if let MoveStep::Send { request, .. } = source.step(&parent.server, Ok(&reply)) {
+            reply = target.answer(&child.server, &request);
+        }
+        stored_group_record(&parent.server).expect("readable").outgoing.is_none()
+    });
     child.run("SET a 2");
     eventually("the new group has archived", || flush_archive(&child.server, TIMEOUT));
     let root = archive_of(&parent.server).expect("an archive");
@@ -59,8 +51,15 @@ fn a_new_group_archives_only_to_its_own_folder_and_only_once_it_has_its_slots() 
 
 #[test]
 fn a_restore_forgets_a_split_in_progress() {
-    let dir = ArchiveDir::new();
-    let mut copy = restored(&frozen(&dir), Target::Latest);
-    assert_eq!(stored_group_record(&copy.server).expect("readable").split, None);
-    assert_eq!(copy.run("DBSIZE"), ":2\r\n");
+    for is_of_earlier_release in [false, true] {
+        let dir = ArchiveDir::new();
+        let parent = splitting(&dir);
+        if is_of_earlier_release {
+            store_earlier_split(&parent.server, Phase::Frozen);
+            assert!(flush_archive(&parent.server, TIMEOUT));
+        }
+        let mut copy = restored(&parent, Target::Latest);
+        assert_eq!(stored_group_record(&copy.server).expect("readable").check_is_idle(), Ok(()));
+        assert_eq!(copy.run("DBSIZE"), ":2\r\n");
+    }
 }

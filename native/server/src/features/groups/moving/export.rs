@@ -16,10 +16,11 @@ use ferric_runtime::random::{HashMap, HashSet};
 use ferric_runtime::{thread, time};
 use ferric_sharding::{Batch, CopyError, Move, SlotSet, Stage};
 
-use super::operation::{Name, Operation, decode_names};
+use super::checkpoint::Checkpoint;
+use super::operation::{FlushStep, Name, Operation, decode_rejected};
 use super::{check_session, with_patience};
 use crate::execution::once::attempt::PREFIX as ONCE_PREFIX;
-use crate::node::context::Fault;
+use crate::node::context::{Fault, Rerun};
 use crate::node::server::Server;
 use crate::state::export::summary::key_name;
 use crate::state::feed::consumers;
@@ -39,21 +40,44 @@ const MAX_ROUND_KEYS: usize = 8192;
 const MAX_RUN_BYTES: usize = 16 << 20;
 /// A batch is sent after this long even if it is short, as when few keys have the moving slots.
 const MAX_BATCH_TIME: Duration = Duration::from_millis(100);
-/// What a step of the scan counts for at least, against [`Export::scan_credit`].
+/// What a step of the scan counts for at least, against the credit of [`Phase::Scanning`].
 const MIN_STEP_BYTES: usize = 4 << 10;
 /// A changed value that takes longer to send would not fit into a pause, so it causes none.
 const MAX_RESEND_TIME: Duration = Duration::from_secs(1);
 const CONVERSION_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The target has every key before the scan's cursor, as of the position in the log or later.
-struct Checkpoint {
-    timeline: u64,
-    position: Position,
-    /// The key space that is being scanned. The reserved one comes last.
-    space: u16,
-    cursor: u64,
-    keys: u64,
-    bytes: u64,
+/// Where the queued keys come from. The scan and the log take turns.
+#[derive(Clone, Copy)]
+enum Phase {
+    /// The scan sends as many bytes as the last round of the log has. Otherwise heavy writes would
+    /// keep it from ending.
+    Scanning { credit_bytes: usize },
+    /// A round of the log, which has sent so many bytes.
+    SendingChanges { bytes: usize },
+}
+
+/// Why a key is sent whole.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reason {
+    Scanned,
+    Changed,
+}
+
+/// A value that is being sent in parts.
+struct Large {
+    name: Name,
+    value: Box<LargeValue>,
+    reason: Reason,
+    since: Instant,
+}
+
+/// What the source knows of its target.
+struct Target {
+    follows_flushes: bool,
+    /// No command reaches the new group of a split, so it gets changes of search indexes from here.
+    is_new_group: bool,
+    /// The names of the feed's consumers that it has been told of.
+    consumers: HashSet<Vec<u8>>,
 }
 
 struct Tracked {
@@ -75,15 +99,11 @@ pub(super) struct Export {
     slots: SlotSet,
     /// Holds once all that is queued has been sent.
     checkpoint: Checkpoint,
-    /// The keys to send whole, and whether the log has named them.
-    queue: VecDeque<(Name, bool)>,
-    large: Option<(Name, Box<LargeValue>)>,
-    /// Since when that value is being sent, if the log has named it.
-    resent_since: Option<Instant>,
-    /// The bytes that changes have taken from the scan, which gets as many before the next round of
-    /// the log. Otherwise heavy writes would keep it from ending.
-    scan_credit: usize,
-    is_sending_changes: bool,
+    target: Target,
+    phase: Phase,
+    /// The keys to send whole.
+    queue: VecDeque<(Name, Reason)>,
+    large: Option<Large>,
     tracked: HashMap<Name, Tracked>,
     run: PageRun,
     /// Operations, of which the first `sent` bytes have left.
@@ -94,27 +114,31 @@ pub(super) struct Export {
     next_held_log: Lsn,
     /// How much of the log is still to be read.
     unread_bytes: u64,
+    /// The limit of the last batch.
+    batch_bytes: usize,
 }
 
-impl Checkpoint {
-    fn encode(&self) -> Vec<u8> {
-        let mut out = Writer::default();
-        out.number(self.timeline).number(self.space).number(self.cursor);
-        out.number(self.keys).number(self.bytes);
-        self.position.encode(&mut out.0);
-        out.finish()
+impl Phase {
+    /// The bytes that the scan may send before the next round of the log.
+    fn scan_credit(self) -> usize {
+        match self {
+            Phase::Scanning { credit_bytes: bytes } | Phase::SendingChanges { bytes } => bytes,
+        }
     }
 
-    fn decode(bytes: &[u8]) -> Option<Checkpoint> {
-        let mut input = Reader(bytes);
-        Some(Checkpoint {
-            timeline: input.number()?,
-            space: input.number()?,
-            cursor: input.number()?,
-            keys: input.number()?,
-            bytes: input.number()?,
-            position: Position::decode(input.0)?,
-        })
+    fn note_sent(&mut self, sent: usize) {
+        match self {
+            Phase::Scanning { credit_bytes } => *credit_bytes = credit_bytes.saturating_sub(sent),
+            Phase::SendingChanges { bytes } => *bytes = bytes.saturating_add(sent),
+        }
+    }
+}
+
+impl Large {
+    /// Whether it may take too long for a pause.
+    fn is_long(&self) -> bool {
+        self.value.family != 0
+            && (self.reason == Reason::Scanned || time::since(self.since) > MAX_RESEND_TIME)
     }
 }
 
@@ -128,7 +152,7 @@ fn log_error(error: FeedError) -> CopyError {
     }
 }
 
-/// Records of `ONCE` do not name their slot, so all of them are copied, as in a split.
+/// Records of `ONCE` do not name their slot, so all of them are copied.
 pub(super) fn is_moving(slots: &SlotSet, reserved_space: u16, space: u16, key: &[u8]) -> bool {
     if space == reserved_space {
         key.starts_with(ONCE_PREFIX)
@@ -142,6 +166,7 @@ impl Export {
         server: &Server,
         outgoing: &Move,
         stored: &[u8],
+        follows_flushes: bool,
     ) -> Result<Export, CopyError> {
         let (engine, leadership) = (server.engine(), server.leadership());
         let timeline = engine.timeline().0;
@@ -153,20 +178,22 @@ impl Export {
         let stored = stored.0;
         let checkpoint = if stored.is_empty() {
             let position = engine.feed_position(0, true).map_err(log_error)?;
-            Checkpoint { timeline, position, space: 0, cursor: 0, keys: 0, bytes: 0 }
+            let unscanned = (0..=engine.reserved_space()).collect();
+            Checkpoint { timeline, position, unscanned, cursor: 0, keys: 0, bytes: 0 }
         } else {
-            let own = Checkpoint::decode(stored).filter(|it| it.timeline == timeline);
+            let own = Checkpoint::decode(stored, engine.reserved_space());
+            let own = own.filter(|it| it.timeline == timeline);
             own.ok_or_else(|| CopyError::Outdated("the source has been restored".into()))?
         };
+        let is_new_group = outgoing.new_group.is_some();
         let mut export = Export {
             leadership,
             slots: outgoing.slots.clone(),
             checkpoint,
             queue: VecDeque::new(),
             large: None,
-            resent_since: None,
-            scan_credit: 0,
-            is_sending_changes: false,
+            target: Target { follows_flushes, is_new_group, consumers: HashSet::default() },
+            phase: Phase::Scanning { credit_bytes: 0 },
             tracked: HashMap::default(),
             run: PageRun::default(),
             out: Writer::default(),
@@ -174,11 +201,16 @@ impl Export {
             held_log: 0,
             next_held_log: 0,
             unread_bytes: 0,
+            batch_bytes: 0,
         };
         // Before any key, so that a later session knows from where on the target's keys may change.
         export.write_checkpoint(server)?;
         export.held_log = export.next_held_log;
-        export.write_preamble(server)?;
+        if follows_flushes {
+            Operation::Flush(FlushStep::Follow).write(&mut export.out);
+        }
+        export.write_search_indexes(server)?;
+        export.write_consumers(server)?;
         Ok(export)
     }
 
@@ -186,25 +218,31 @@ impl Export {
         self.held_log
     }
 
-    fn write_preamble(&mut self, server: &Server) -> Result<(), String> {
-        let (indexes, consumers) = with_patience(server, |access| {
+    fn write_search_indexes(&mut self, server: &Server) -> Result<(), String> {
+        let indexes = with_patience(server, |access| {
             let key = access.reserved_key(definitions::KEY);
-            let indexes = access.acquire(&key)?.peek(&key)?.map(|it| it.image().into_owned());
-            match consumers::read_as(access, true) {
-                // The consumer commands report it.
-                Err(fault) if fault == consumers::UNREADABLE => Ok((indexes, Vec::new())),
-                consumers => Ok((indexes, consumers?)),
-            }
+            Ok(access.acquire(&key)?.peek(&key)?.map(|it| it.image().into_owned()))
         })?;
         Operation::SearchIndexes(&indexes.unwrap_or_default()).write(&mut self.out);
-        for consumer in &consumers {
+        Ok(())
+    }
+
+    fn write_consumers(&mut self, server: &Server) -> Result<(), String> {
+        let consumers = with_patience(server, |access| match consumers::read_as(access, true) {
+            // The consumer commands report it.
+            Err(fault) if fault == consumers::UNREADABLE => Ok(Vec::new()),
+            consumers => consumers,
+        })?;
+        for consumer in consumers.iter().filter(|it| !self.target.consumers.contains(&it.name)) {
             Operation::Consumer { name: &consumer.name, user: &consumer.user }.write(&mut self.out);
         }
+        self.target.consumers = consumers.into_iter().map(|consumer| consumer.name).collect();
         Ok(())
     }
 
     fn write_checkpoint(&mut self, server: &Server) -> Result<(), String> {
-        Operation::Checkpoint(&self.checkpoint.encode()).write(&mut self.out);
+        let encoded = self.checkpoint.encode(server.engine().reserved_space());
+        Operation::Checkpoint(&encoded).write(&mut self.out);
         // Whole segments are kept, so the record need not change with every batch.
         let address = self.checkpoint.position.address();
         self.next_held_log =
@@ -216,8 +254,8 @@ impl Export {
         self.out.0.len() - self.sent
     }
 
-    fn is_scanning(&self, server: &Server) -> bool {
-        self.checkpoint.space <= server.engine().reserved_space()
+    fn is_scanning(&self) -> bool {
+        !self.checkpoint.unscanned.is_empty()
     }
 
     fn is_clean(&self) -> bool {
@@ -231,16 +269,22 @@ impl Export {
         rejected: &[u8],
     ) -> Result<Batch, CopyError> {
         // Only the copy yields the disk to clients. A move that caught up slowly might never end.
-        let max_bytes = match self.is_scanning(server) {
+        let max_bytes = match self.is_scanning() {
             true => server.engine().pacer().next_step(max_bytes),
             false => max_bytes,
         };
+        self.batch_bytes = max_bytes;
         check_session(server, self.leadership)?;
         // The log is read only as far as it is committed.
         server.wait_for_commit(server.engine().written())?;
-        for name in decode_names(rejected) {
+        let rejected = decode_rejected(rejected);
+        let (names, flushes) = rejected.ok_or_else(|| "the reply is incomplete".to_owned())?;
+        for name in names {
             self.tracked.remove(&name);
-            self.queue.push_back((name, true));
+            self.queue.push_back((name, Reason::Changed));
+        }
+        for space in flushes.emptied {
+            self.scan_again(server, space);
         }
         let has_read_log = self.fill(server, max_bytes)?;
         // A failover must not take back what the target has, because no record would tell of that.
@@ -267,9 +311,9 @@ impl Export {
         } else if self.sent > self.unsent_bytes() {
             self.out.0.drain(..std::mem::take(&mut self.sent));
         }
-        let is_long = self.resent_since.is_none_or(|since| time::since(since) > MAX_RESEND_TIME);
-        let sends_pages = is_long && self.large.as_ref().is_some_and(|(_, it)| it.family != 0);
-        let stage = if self.is_scanning(server) || sends_pages {
+        let is_long = flushes.is_clearing || self.large.as_ref().is_some_and(Large::is_long);
+        let has_uncopied = self.queue.front().is_some_and(|(_, reason)| *reason == Reason::Scanned);
+        let stage = if self.is_scanning() || has_uncopied || is_long {
             Stage::Copying
         } else if has_read_log && self.unread_bytes == 0 && self.is_clean() && self.out.0.is_empty()
         {
@@ -278,37 +322,43 @@ impl Export {
             Stage::CatchingUp(self.unread_bytes + self.unsent_bytes() as u64)
         };
         let Checkpoint { keys, bytes, .. } = self.checkpoint;
-        let queued = self.queue.iter().filter(|(_, has_changed)| !has_changed).count();
+        let queued = self.queue.iter().filter(|(_, reason)| *reason == Reason::Scanned).count();
         let keys = keys.saturating_sub(queued as u64);
         Ok(Batch { data: data.finish(), stage, held_log: self.held_log, keys, bytes })
+    }
+
+    /// Reads the next batch of the copy before it is asked for.
+    pub(super) fn prepare(&mut self, server: &Server) -> Result<(), CopyError> {
+        check_session(server, self.leadership)?;
+        if self.is_scanning() || self.large.is_some() {
+            self.fill(server, self.batch_bytes)?;
+        }
+        Ok(())
     }
 
     /// Prepares about `max_bytes` of operations. Returns whether that has included a round of the log.
     fn fill(&mut self, server: &Server, max_bytes: usize) -> Result<bool, CopyError> {
         let (began, mut has_read_log) = (time::now(), false);
         while self.unsent_bytes() < max_bytes && time::since(began) < MAX_BATCH_TIME {
-            let (before, is_scanning) = (self.unsent_bytes(), self.is_scanning(server));
+            let (before, is_scanning) = (self.unsent_bytes(), self.is_scanning());
             if self.large.is_some() {
                 self.send_part(server, max_bytes)?;
             } else if !self.queue.is_empty() {
                 self.send_keys(server, max_bytes)?;
-            } else if !has_read_log && (self.scan_credit == 0 || !is_scanning) {
+            } else if !has_read_log && (self.phase.scan_credit() == 0 || !is_scanning) {
                 self.write_checkpoint(server)?;
                 self.read_log(server, max_bytes)?;
-                (has_read_log, self.is_sending_changes) = (true, true);
+                has_read_log = true;
+                self.phase = Phase::SendingChanges { bytes: 0 };
             } else if is_scanning {
                 self.write_checkpoint(server)?;
                 self.scan(server)?;
-                self.is_sending_changes = false;
-                self.scan_credit = self.scan_credit.saturating_sub(MIN_STEP_BYTES);
+                self.phase = Phase::Scanning { credit_bytes: self.phase.scan_credit() };
+                self.phase.note_sent(MIN_STEP_BYTES);
             } else {
                 break;
             }
-            let added = self.unsent_bytes() - before;
-            self.scan_credit = match self.is_sending_changes {
-                true => self.scan_credit.saturating_add(added),
-                false => self.scan_credit.saturating_sub(added),
-            };
+            self.phase.note_sent(self.unsent_bytes() - before);
         }
         if self.is_clean() {
             self.write_checkpoint(server)?;
@@ -316,9 +366,21 @@ impl Export {
         Ok(has_read_log)
     }
 
+    /// The target has lost the keys of this database; see [`super::flushes`].
+    fn scan_again(&mut self, server: &Server, space: u16) {
+        for ((_, key), _) in self.tracked.extract_if(|name, _| name.0 == space) {
+            Operation::Forget { space, key: &key }.write(&mut self.out);
+        }
+        if space < server.databases() {
+            self.checkpoint.scan_again(space);
+        }
+        Operation::Flush(FlushStep::Rescan(space)).write(&mut self.out);
+    }
+
     fn scan(&mut self, server: &Server) -> Result<(), String> {
-        let (Checkpoint { space, cursor, .. }, slots) = (&self.checkpoint, &self.slots);
-        let (space, reserved_space) = (*space, server.engine().reserved_space());
+        let Export { checkpoint: Checkpoint { unscanned, cursor, .. }, slots, .. } = &*self;
+        let Some(&space) = unscanned.front() else { return Ok(()) };
+        let reserved_space = server.engine().reserved_space();
         let (next, names) = with_patience(server, |access| {
             let mut names = Vec::new();
             let next = access.scan_names(space, *cursor, STEP_KEYS, &mut |key, _| {
@@ -329,10 +391,13 @@ impl Export {
             Ok((next, names))
         })?;
         self.checkpoint.keys += if space == reserved_space { 0 } else { names.len() as u64 };
-        (self.checkpoint.space, self.checkpoint.cursor) = (space + u16::from(next == 0), next);
+        self.checkpoint.cursor = next;
+        if next == 0 {
+            self.checkpoint.unscanned.pop_front();
+        }
         // The log has already named a tracked key.
         let names = names.into_iter().filter(|name: &Name| !self.tracked.contains_key(name));
-        self.queue.extend(names.map(|name| (name, false)));
+        self.queue.extend(names.map(|name| (name, Reason::Scanned)));
         Ok(())
     }
 
@@ -342,6 +407,8 @@ impl Export {
         let reader = engine.read_changes(self.checkpoint.position.clone(), None, true);
         let (mut reader, mut changed) = (reader.map_err(log_error)?, HashSet::default());
         let mut is_at_end = false;
+        let mut has_new_indexes = false;
+        let mut has_new_consumers = false;
         while reader.work() < MAX_ROUND_BYTES
             && changed.len() < MAX_ROUND_KEYS
             && self.unsent_bytes() < max_bytes
@@ -356,8 +423,12 @@ impl Export {
                     continue;
                 }
                 Stored::Holder => continue,
-                Stored::Rearranged => {
-                    return Err(CopyError::Outdated("the source was flushed".into()));
+                Stored::Flushed { space } if self.target.follows_flushes => {
+                    Operation::Flush(FlushStep::Clear(space)).write(&mut self.out);
+                    continue;
+                }
+                Stored::Flushed { .. } | Stored::Swapped => {
+                    return Err(CopyError::Outdated("a database was flushed or swapped".into()));
                 }
                 Stored::Replaced { space, key }
                 | Stored::Rebased { space, key }
@@ -368,6 +439,12 @@ impl Export {
                     (space, key)
                 }
                 _ => {
+                    if let Stored::Replaced { space, key } | Stored::Deleted { space, key } = record
+                        && space == reserved_space
+                    {
+                        has_new_indexes |= key == definitions::KEY;
+                        has_new_consumers |= key == consumers::KEY;
+                    }
                     self.run = PageRun::default();
                     continue;
                 }
@@ -377,12 +454,19 @@ impl Export {
                 Operation::Delete { space, key }.write(&mut self.out);
             } else if !self.pass_on(&name, &record, &run) {
                 self.forget(&name);
-                self.queue.extend(changed.insert(name.clone()).then_some((name, true)));
+                self.queue.extend(changed.insert(name.clone()).then_some((name, Reason::Changed)));
             }
         }
         self.checkpoint.position = reader.position().clone();
         let unread_bytes = reader.end().saturating_sub(self.checkpoint.position.unread());
         self.unread_bytes = if is_at_end { 0 } else { unread_bytes.max(1) };
+        drop(reader);
+        if has_new_indexes && self.target.is_new_group {
+            self.write_search_indexes(server)?;
+        }
+        if has_new_consumers {
+            self.write_consumers(server)?;
+        }
         Ok(())
     }
 
@@ -411,15 +495,16 @@ impl Export {
 
     /// Sends queued keys, up to the first large value.
     fn send_keys(&mut self, server: &Server, max_bytes: usize) -> Result<(), String> {
-        let mut is_first_attempt = true;
         let is_converting = with_patience(server, |access| {
-            if std::mem::take(&mut is_first_attempt) {
-                self.fetch_queued(server, access);
-            }
             for _ in 0..STEP_KEYS {
                 if self.large.is_some() || self.unsent_bytes() >= max_bytes {
                     break;
-                } else if self.send_next_key(server, access)? {
+                }
+                let outcome = self.send_next_key(server, access);
+                if outcome == Err(Fault::Rerun(Rerun::Cold)) {
+                    self.read_ahead(server, access, max_bytes);
+                }
+                if outcome? {
                     return Ok(true);
                 }
             }
@@ -435,19 +520,16 @@ impl Export {
         Ok(())
     }
 
-    fn fetch_queued(&self, server: &Server, access: &mut Access<'_>) {
-        for ((space, key), _) in self.queue.iter().take(STEP_KEYS) {
-            if !access.is_fetch_full() {
-                access.look_for_short_value(&access.key(
-                    *space,
-                    shard_of(key, server.shards()),
-                    key,
-                ));
+    /// Notes up to `bytes` of the cold values in the queue as missing, after the first key.
+    fn read_ahead(&self, server: &Server, access: &mut Access<'_>, bytes: usize) {
+        access.read_ahead_up_to(bytes, |access| {
+            for ((space, name), _) in self.queue.iter().skip(1).take(STEP_KEYS) {
+                access.look_for_value(&access.key(*space, shard_of(name, server.shards()), name));
+                if access.is_fetch_full() {
+                    break;
+                }
             }
-        }
-        if access.has_missing() {
-            access.wait_for_missing(0);
-        }
+        });
     }
 
     /// Returns whether the key has to wait for its pages.
@@ -461,7 +543,7 @@ impl Export {
         if matches!(exported, Exported::Converting) {
             return Ok(true);
         }
-        let Some((name, has_changed)) = self.queue.pop_front() else { return Ok(false) };
+        let Some((name, reason)) = self.queue.pop_front() else { return Ok(false) };
         self.forget(&name);
         let (space, key) = (name.0, &*name.1);
         match exported {
@@ -473,13 +555,13 @@ impl Export {
                 Operation::Delete { space, key }.write(&mut self.out)
             }
             Exported::Absent | Exported::Converting => {}
-            Exported::Large(value) => self.begin_large(name, value, has_changed),
+            Exported::Large(value) => self.begin_large(name, value, reason),
         }
         Ok(false)
     }
 
-    fn begin_large(&mut self, name: Name, value: Box<LargeValue>, has_changed: bool) {
-        if has_changed
+    fn begin_large(&mut self, name: Name, value: Box<LargeValue>, reason: Reason) {
+        if reason == Reason::Changed
             && self.tracked.len() >= MAX_TRACKED
             && let Some(other) =
                 self.tracked.iter().min_by_key(|(_, it)| (it.is_root, it.complete_below))
@@ -493,12 +575,12 @@ impl Export {
         if value.family != 0 {
             Operation::BeginPages { key: &name.1, family: value.family }.write(&mut self.out);
         }
-        (self.large, self.resent_since) = (Some((name, value)), has_changed.then(time::now));
+        self.large = Some(Large { name, value, reason, since: time::now() });
     }
 
     /// Sends pages of the large value, or else a part of its image.
     fn send_part(&mut self, server: &Server, max_bytes: usize) -> Result<(), String> {
-        let Some((name, value)) = &mut self.large else { return Ok(()) };
+        let Some(Large { name, value, .. }) = &mut self.large else { return Ok(()) };
         let (out, end) = (&mut self.out, self.sent + max_bytes);
         let has_all_pages = server.engine().enter(0).export_pages(value, &mut |page| {
             Operation::Page(page).write(out);

@@ -13,7 +13,8 @@ use ferric_sharding::{CopyError, Incoming, MoveId, SlotSet};
 use ferric_values::string;
 
 use super::export::is_moving;
-use super::operation::{Name, Operation, encode_names};
+use super::flushes::Flushes;
+use super::operation::{Name, Operation, encode_rejected};
 use super::{check_session, with_patience};
 use crate::base::clock::wall_clock_us;
 use crate::features::groups::capacity::{Demand, admit};
@@ -48,6 +49,7 @@ struct Progress {
 pub(super) struct Import {
     leadership: u64,
     slots: SlotSet,
+    flushes: Flushes,
     progress: Progress,
     /// The beginning of an operation that a batch has cut off.
     tail: Vec<u8>,
@@ -107,6 +109,7 @@ impl Import {
         let import = Import {
             leadership,
             slots: incoming.slots.clone(),
+            flushes: Flushes::since(progress.flush_count),
             progress,
             tail,
             pages: None,
@@ -133,8 +136,6 @@ impl Import {
         let id = server.groups().routes.load().record.incoming.as_ref().map(|it| it.id);
         if id != Some(self.progress.id) {
             return Err("the move has ended".to_owned().into());
-        } else if server.engine().enter(0).flush_count() != self.progress.flush_count {
-            return Err(CopyError::Outdated("it was flushed".into()));
         }
         Ok(())
     }
@@ -232,6 +233,7 @@ impl Import {
         drop(operations);
         let applied = bytes.len() - rest.len();
         self.tail = if applied == 0 { bytes.into_owned() } else { bytes[applied..].to_vec() };
+        self.flushes.clear(server, &self.slots)?;
         drop(changing);
         server.wait_for_commit(server.engine().written())?;
         self.check(server)?;
@@ -241,7 +243,7 @@ impl Import {
         {
             thread::sleep(SEARCH_INTERVAL);
         }
-        Ok(encode_names(&rejected))
+        Ok(encode_rejected(&rejected, &self.flushes.report(server)?))
     }
 
     /// Applies the first of some operations, or several, and returns their number. After an error
@@ -304,9 +306,13 @@ impl Import {
             }
             Operation::Forget { space, key } => _ = self.versions.remove(&(space, key.into())),
             Operation::Checkpoint(checkpoint) if self.outdated.is_empty() => {
-                self.progress.checkpoint = checkpoint.to_vec();
-                self.progress.write(access)?;
+                if let Some(flush_count) = self.flushes.settled_count() {
+                    self.progress.flush_count = flush_count;
+                    self.progress.checkpoint = checkpoint.to_vec();
+                    self.progress.write(access)?;
+                }
             }
+            Operation::Flush(step) => self.flushes.apply(server, step),
             Operation::Checkpoint(_) => {}
             Operation::SearchIndexes(stored) => adopt_search_indexes(server, access, stored)?,
             Operation::Consumer { name, user } => self.consumers.push((name.into(), user.into())),
@@ -345,7 +351,7 @@ impl Import {
     /// Gives the source's named consumers a position in this group's feed, and returns its cursor.
     pub(super) fn seal(&mut self, server: &Server) -> Result<Vec<u8>, CopyError> {
         self.check(server)?;
-        if !self.tail.is_empty() || !self.outdated.is_empty() {
+        if !self.tail.is_empty() || !self.outdated.is_empty() || !self.flushes.is_settled(server) {
             return Err("the last batch is incomplete".to_owned().into());
         }
         admit(server, self.progress.id.number, Demand::default())?;

@@ -1,7 +1,9 @@
 //! Moves slots between groups. `ferric_sharding` decides each step; this carries it out on the
 //! store, and the node's host delivers the messages.
 
+mod checkpoint;
 mod export;
+mod flushes;
 mod import;
 mod operation;
 #[cfg(test)]
@@ -62,7 +64,8 @@ pub enum MoveStep {
 
 #[derive(Default)]
 struct Sessions {
-    export: Option<Export>,
+    /// An error is that of [`Moves::prepare`], which the next batch reports.
+    export: Option<Result<Export, CopyError>>,
     import: Option<Import>,
     /// The commands that this node had executed at the last batch.
     commands: u64,
@@ -109,6 +112,17 @@ impl Moves {
                 let bytes = request.encode(&server.groups().group_map());
                 MoveStep::Send { to: request.to, request: bytes, timeout_ms }
             }
+        }
+    }
+
+    /// Reads ahead while the target stores a batch. The host may call it between two steps.
+    pub fn prepare(&self, server: &Server) {
+        let (mover, sessions) = &mut *self.source.lock();
+        if mover.may_read_ahead()
+            && let Some(Ok(export)) = &mut sessions.export
+            && let Err(error) = export.prepare(server)
+        {
+            sessions.export = Some(Err(error));
         }
     }
 
@@ -205,14 +219,21 @@ impl Leader for Host<'_> {
         std::mem::replace(&mut self.sessions.commands, commands) != commands
     }
 
-    fn open_source(&mut self, outgoing: &Move, checkpoint: &[u8]) -> Result<u64, CopyError> {
-        let export = Export::open(self.server, outgoing, checkpoint)?;
-        Ok(self.sessions.export.insert(export).held_log())
+    fn open_source(
+        &mut self,
+        outgoing: &Move,
+        checkpoint: &[u8],
+        follows_flushes: bool,
+    ) -> Result<u64, CopyError> {
+        let export = Export::open(self.server, outgoing, checkpoint, follows_flushes)?;
+        let held_log = export.held_log();
+        self.sessions.export = Some(Ok(export));
+        Ok(held_log)
     }
 
     fn next_batch(&mut self, max_bytes: usize, rejected: &[u8]) -> Result<Batch, CopyError> {
         let export = self.sessions.export.as_mut().ok_or_else(no_session)?;
-        export.next_batch(self.server, max_bytes, rejected)
+        export.as_mut().map_err(|error| error.clone())?.next_batch(self.server, max_bytes, rejected)
     }
 
     fn pause(&mut self, slots: &SlotSet) -> bool {
@@ -233,6 +254,10 @@ impl Leader for Host<'_> {
 
     fn apply(&mut self, data: &[u8]) -> Result<Vec<u8>, CopyError> {
         self.sessions.import.as_mut().ok_or_else(no_session)?.apply(self.server, data)
+    }
+
+    fn pace(&mut self, bytes: usize) -> usize {
+        self.server.engine().pacer().next_step(bytes)
     }
 
     fn seal(&mut self) -> Result<Vec<u8>, CopyError> {

@@ -4,6 +4,9 @@
 use ferric_engine::{Meta, NumberedPage};
 use ferric_fields::{Reader, Writer};
 
+/// In place of a key space, it begins fields that release 0.3.0 lacks.
+pub(super) const NO_SPACE: u64 = u64::MAX;
+
 /// A key with its key space.
 pub(super) type Name = (u16, Box<[u8]>);
 
@@ -57,6 +60,28 @@ pub(super) enum Operation<'a> {
         name: &'a [u8],
         user: &'a [u8],
     },
+    /// Only for a target that has said that it follows flushes.
+    Flush(FlushStep),
+}
+
+/// See [`super::flushes`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FlushStep {
+    /// The source understands a [`FlushReport`].
+    Follow,
+    /// It has flushed this database.
+    Clear(u16),
+    /// All keys of this database follow.
+    Rescan(u16),
+}
+
+/// What a target tells of flushes, after the keys that it rejects.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct FlushReport {
+    /// The databases whose keys it needs again.
+    pub(super) emptied: Vec<u16>,
+    /// It is still deleting keys.
+    pub(super) is_clearing: bool,
 }
 
 /// The first number of an operation has its kind, key space, type and flags, and which of the two
@@ -97,6 +122,9 @@ impl<'a> Operation<'a> {
             Operation::Consumer { name, user } => {
                 write_head(out, 10, 0, none).bytes(name).bytes(user)
             }
+            Operation::Flush(FlushStep::Follow) => write_head(out, 11, 0, none),
+            Operation::Flush(FlushStep::Clear(space)) => write_head(out, 12, *space, none),
+            Operation::Flush(FlushStep::Rescan(space)) => write_head(out, 13, *space, none),
         };
     }
 
@@ -128,6 +156,9 @@ impl<'a> Operation<'a> {
             8 => Operation::Checkpoint(input.bytes()?),
             9 => Operation::SearchIndexes(input.bytes()?),
             10 => Operation::Consumer { name: input.bytes()?, user: input.bytes()? },
+            11 => Operation::Flush(FlushStep::Follow),
+            12 => Operation::Flush(FlushStep::Clear(space)),
+            13 => Operation::Flush(FlushStep::Rescan(space)),
             _ => return None,
         };
         *bytes = input.0;
@@ -135,13 +166,29 @@ impl<'a> Operation<'a> {
     }
 }
 
-pub(super) fn encode_names(names: &[Name]) -> Vec<u8> {
+/// Empty if the target needs nothing again, because only then can a batch be the last.
+pub(super) fn encode_rejected(names: &[Name], report: &FlushReport) -> Vec<u8> {
     let mut out = Writer::default();
     names.iter().for_each(|(space, key)| _ = out.number(*space).bytes(key));
+    if *report != FlushReport::default() {
+        out.number(NO_SPACE).number(report.is_clearing);
+        out.list(&report.emptied, |out, space| _ = out.number(*space));
+    }
     out.finish()
 }
 
-pub(super) fn decode_names(bytes: &[u8]) -> Vec<Name> {
+pub(super) fn decode_rejected(bytes: &[u8]) -> Option<(Vec<Name>, FlushReport)> {
     let mut input = Reader(bytes);
-    std::iter::from_fn(|| Some((input.number()?, input.bytes()?.into()))).collect()
+    let mut names = Vec::new();
+    while !input.0.is_empty() {
+        match input.number::<u64>()? {
+            NO_SPACE => {
+                let is_clearing = input.flag()?;
+                let emptied = input.list(Reader::number)?;
+                return Some((names, FlushReport { emptied, is_clearing }));
+            }
+            space => names.push((space.try_into().ok()?, input.bytes()?.into())),
+        }
+    }
+    Some((names, FlushReport::default()))
 }

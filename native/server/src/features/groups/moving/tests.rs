@@ -1,7 +1,9 @@
 //! The data of a move, between two stores that route no commands.
 
 mod capacity;
+mod endings;
 mod sizes;
+mod splits;
 
 use std::sync::Arc;
 
@@ -83,14 +85,18 @@ impl Pair {
         stored::write(stores[1].server.engine(), &Record::of_added_group(7, 1, 7))
             .expect("written");
         lead_group(&stores[1].server).expect("readable");
-        let replies = [Err(String::new()), Err(String::new())];
-        let (moves, deadline) = (Default::default(), Deadline::start());
-        let pair = Pair { stores, moves, replies, sent_bytes: 0, now_ms: 0, deadline };
+        let pair = Pair::of(stores);
         let maps = [0, 1].map(|id| pair.stores[id].server.groups().group_map());
         (0..2).for_each(|id| {
             merge_group_map(&pair.stores[id].server, &maps[1 - id]).expect("related")
         });
         pair
+    }
+
+    fn of(stores: [Store; 2]) -> Pair {
+        let replies = [Err(String::new()), Err(String::new())];
+        let (moves, deadline) = (Default::default(), Deadline::start());
+        Pair { stores, moves, replies, sent_bytes: 0, now_ms: 0, deadline }
     }
 
     fn record(&self, id: usize) -> Record {
@@ -115,6 +121,7 @@ impl Pair {
         self.now_ms += if is_paused { 1 } else { 300 };
         let step = self.moves[id].step_at(server, reply, self.now_ms);
         if let MoveStep::Send { request, .. } = step {
+            self.moves[id].prepare(server);
             self.sent_bytes += request.len();
             self.replies[id] = Ok(self.moves[1 - id].answer(&self.stores[1 - id].server, &request));
         }
@@ -310,18 +317,6 @@ fn copy_some(pair: &mut Pair) {
         pair.step(0);
     }
     assert!(pair.stores[1].server.engine().stats().keys < 500);
-}
-
-#[test]
-fn a_flush_of_either_group_makes_the_move_begin_again() {
-    for (flushed, expected) in [(0, "0"), (1, "500")] {
-        let mut pair = with_keys();
-        copy_some(&mut pair);
-        assert_eq!(pair.stores[1].say("DBSIZE"), "0");
-        pair.stores[flushed].write("FLUSHALL");
-        pair.finish(0, |_| {});
-        assert_eq!(pair.stores[1].say("DBSIZE"), expected);
-    }
 }
 
 #[test]
@@ -538,7 +533,7 @@ fn the_backlog_includes_what_was_logged_since_the_last_round() {
     let mut pair = Pair::new();
     let source = &mut pair.stores[0];
     let outgoing = Move { slots: UPPER.parse().expect("slots"), ..Move::default() };
-    let mut export = Export::open(&source.server, &outgoing, &[]).expect("readable");
+    let mut export = Export::open(&source.server, &outgoing, &[], true).expect("readable");
     let mut next = |source: &Store| export.next_batch(&source.server, 4096, &[]).expect("readable");
     while next(source).stage != ferric_sharding::Stage::CaughtUp {}
     (0..200).for_each(|n| source.write(&format!("SET {{a}}{n} {n:0200}")));
@@ -546,6 +541,36 @@ fn the_backlog_includes_what_was_logged_since_the_last_round() {
     (0..500).for_each(|n| source.write(&format!("SET {{b}}{n} {n:0200}")));
     let stage = next(source).stage;
     assert!(matches!(stage, ferric_sharding::Stage::CatchingUp(100_000..)), "{stage:?}");
+}
+
+#[test]
+fn short_and_long_cold_values_are_read_ahead_for_one_batch() {
+    for value_bytes in [1000, 20_000] {
+        let mut store = open(SimIo::new(), 0);
+        let mut random = Rng::with_seed(1);
+        for number in 0..60 {
+            let value: String = (0..value_bytes).map(|_| random.alphanumeric()).collect();
+            store.write(&format!("SET {{a}}{number} {value}"));
+        }
+        store.write("SELECT 1");
+        let filler = "x".repeat(50_000);
+        (0..140).for_each(|number| store.write(&format!("SET {{b}}{number} {filler}")));
+        let server = &store.server;
+        // Too little for the segments of the values, beside those of the filler.
+        server.engine().set_max_memory(8 << 20);
+        server.engine().sweep_now();
+        wait_until!(server.engine().stats().cold_segments > 6);
+        let _held = server.engine().hold_sweeper();
+        let outgoing = Move { slots: UPPER.parse().expect("slots"), ..Move::default() };
+        let mut export = Export::open(server, &outgoing, &[], true).expect("readable");
+        let fetched_before = server.engine().stats().fetched;
+        let ahead = [8, 3, 13, 5, 11, 7].map(|values| {
+            let sent = export.next_batch(server, values * value_bytes, &[]).expect("readable").keys;
+            (server.engine().stats().fetched - fetched_before).saturating_sub(sent)
+        });
+        let furthest = ahead.into_iter().max().unwrap_or(0);
+        assert!((2..=16).contains(&furthest), "{ahead:?} values of {value_bytes} bytes");
+    }
 }
 
 #[test]

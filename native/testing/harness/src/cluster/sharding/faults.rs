@@ -1,9 +1,8 @@
 //! Splits with kills and partitions in every phase.
 //!
-//! Most phases last milliseconds, so [`Split::in_held_phases`] keeps the split in each of them: a
-//! new node whose disk hangs cannot finish the copy, new nodes without links among them cannot
-//! elect a leader, and the handover does not end while one of them is down.
-//! [`Split::at_transitions`] covers the moments between those states.
+//! [`Split::in_held_phases`] keeps the split before its copy, by a new node whose disk hangs, and in
+//! its trim. [`Split::at_transitions`] covers the moments between. The scene of [`super::moves`] has
+//! the faults during a copy.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -15,15 +14,15 @@ use crate::cluster::disks::Syncs;
 use crate::cluster::node::{Node, RunningCommand};
 use crate::cluster::nodes::TIMEOUT;
 
-/// Requests that must be served during each fault. Few, because clients wait for frozen slots.
+/// Requests that must be served during each fault. Few, because clients wait for paused slots.
 const REQUESTS: u64 = 8;
 /// Requests that must be served while the nodes of an aborted split still run.
 const ABANDONED_REQUESTS: u64 = 400;
 /// Keys per second: slow enough for faults to interrupt the trim.
 const TRIM_RATE: &str = "100";
-/// What the parent's leader logs when it has committed a phase.
+/// What the leaders log when the new group has its store, at the handover, and just after it.
 const TRANSITIONS: [&str; 3] =
-    ["pausing the slots", "the new group owns the slots", "the split has ended"];
+    ["the new group has its store", "now owns the slots", "now serves the slots"];
 const LOG_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 type Links = Vec<(usize, usize)>;
@@ -36,40 +35,25 @@ pub(super) struct Split<'a, 'b> {
 }
 
 impl Split<'_, '_> {
-    /// Aborts a split as late as possible, and empties its nodes.
+    /// Aborts a split after a failover, and empties its nodes.
     pub(super) fn abort(&mut self) -> Result<(), Failure> {
-        let (_command, among_new) = self.hold_copy()?;
-        if !among_new.is_empty() {
-            self.set_syncs(Syncs::Work)?;
-            self.await_phase("frozen")?;
-        }
+        let _command = self.hold_copy()?;
         self.restart(self.stage.groups.await_leader(&self.parent)?)?;
         let leader = self.stage.groups.await_leader(&self.parent)?;
         let output = self.node(leader).command(&["split", "--abort"])?;
         self.stage.groups.report(output.lines().last().unwrap_or_default());
         self.set_syncs(Syncs::Work)?;
-        // The abandoned nodes can now elect a leader, and clients use them. They must not serve.
-        self.heal(&among_new)?;
+        // The abandoned nodes can now form their group, and clients use them. They must not serve.
         self.stage.await_requests(ABANDONED_REQUESTS)?;
         self.stage.groups.nodes.each[self.new.clone()].iter_mut().try_for_each(Node::lose_disk)?;
         self.stage.groups.start(&self.new)
     }
 
-    /// Splits, with every fault in every phase. Without links, the freeze is not held.
+    /// Splits, with every fault in every phase.
     pub(super) fn in_held_phases(&mut self) -> Result<(), Failure> {
-        let (_command, among_new) = self.hold_copy()?;
+        let _command = self.hold_copy()?;
         self.inject_all()?;
         self.set_syncs(Syncs::Work)?;
-        if !among_new.is_empty() {
-            self.await_phase("frozen")?;
-            self.inject_all()?;
-            let absent = self.new.end - 1;
-            self.node(absent).kill();
-            self.heal(&among_new)?;
-            self.await_phase("handed_over")?;
-            self.inject_all()?;
-            self.node(absent).start()?;
-        }
         let groups = &self.stage.groups;
         let entry =
             groups.await_entry(&self.parent, "the split ends", |it| it["split"].is_null())?;
@@ -84,7 +68,10 @@ impl Split<'_, '_> {
         let options = ["--slots", &self.upper_slots()?];
         let mut command = self.stage.groups.begin_split(self.parent.start, &self.new, &options)?;
         for (text, before) in TRANSITIONS.into_iter().zip(logged_before) {
-            let Some(leader) = self.await_logged(text, &before, &mut command)? else { continue };
+            if !self.await_logged(text, before, &mut command)? {
+                continue;
+            }
+            let leader = self.stage.groups.leader(&self.parent).unwrap_or(self.parent.start);
             let new = self.pick_new();
             let victims =
                 self.stage.rng.pick(&[vec![leader], vec![new], vec![leader, new]]).clone();
@@ -100,30 +87,28 @@ impl Split<'_, '_> {
         self.stage.groups.finish_split(&self.parent, &self.new)
     }
 
-    fn count_logged(&self, text: &str) -> Vec<usize> {
-        let parent = &self.stage.groups.nodes.each[self.parent.clone()];
-        parent.iter().map(|node| node.messages().matches(text).count()).collect()
+    fn count_logged(&self, text: &str) -> usize {
+        self.stage.groups.nodes.each.iter().map(|node| node.messages().matches(text).count()).sum()
     }
 
-    /// The node that logs `text` next. `None` if the command ends first: a leader can be killed
+    /// Waits until a node logs `text`. False if the command ends first: a leader can be killed
     /// between a commit and its message.
     fn await_logged(
         &self,
         text: &str,
-        before: &[usize],
+        before: usize,
         command: &mut RunningCommand,
-    ) -> Result<Option<usize>, Failure> {
+    ) -> Result<bool, Failure> {
         let began = Instant::now();
         while began.elapsed() < TIMEOUT {
             let has_ended = command.has_ended();
-            let grown =
-                self.count_logged(text).iter().zip(before).position(|(now, then)| now > then);
-            if grown.is_some() || has_ended {
-                return Ok(grown.map(|index| self.parent.start + index));
+            let is_logged = self.count_logged(text) > before;
+            if is_logged || has_ended {
+                return Ok(is_logged);
             }
             thread::sleep(LOG_POLL_INTERVAL);
         }
-        Err(Failure::Broken(format!("timed out waiting until the parent logs '{text}'")))
+        Err(Failure::Broken(format!("timed out waiting until a node logs '{text}'")))
     }
 
     /// The upper half of the parent's slots. Half of the bytes could be a few slots with long lists,
@@ -138,14 +123,13 @@ impl Split<'_, '_> {
         Ok(format!("{}-{}", first + count / 2, first + count - 1))
     }
 
-    /// Begins a split that cannot finish its copy. Returns the links that will hold the freeze.
-    fn hold_copy(&mut self) -> Result<(RunningCommand, Links), Failure> {
+    /// Begins a split that cannot begin its copy.
+    fn hold_copy(&mut self) -> Result<RunningCommand, Failure> {
         let options = ["--trim-rate", TRIM_RATE, "--slots", &self.upper_slots()?];
-        let among_new = self.cut(&self.new.clone(), &self.new.clone())?;
         self.set_syncs(Syncs::Hang)?;
         let command = self.stage.groups.begin_split(self.parent.start, &self.new, &options)?;
         self.await_phase("copying")?;
-        Ok((command, among_new))
+        Ok(command)
     }
 
     fn await_phase(&self, phase: &str) -> Result<(), Failure> {
@@ -155,8 +139,7 @@ impl Split<'_, '_> {
         Ok(())
     }
 
-    /// The kills come last, and nothing waits for their victims: a boot can take longer than the
-    /// parent lets a freeze last.
+    /// The kills come last, and nothing waits for their victims.
     fn inject_all(&mut self) -> Result<(), Failure> {
         let (parent, new) = (self.parent.clone(), self.new.clone());
         parent.clone().try_for_each(|node| self.stage.groups.nodes.await_boot(node))?;
@@ -164,10 +147,7 @@ impl Split<'_, '_> {
             self.partition()?;
         }
         self.restart(self.stage.groups.await_leader(&parent)?)?;
-        // During the freeze this is the last node, so that the others remain as a majority.
-        let has_all = new.clone().all(|node| self.node(node).pid().is_some());
-        let fallback = if has_all { new.end - 1 } else { new.start };
-        self.restart(self.stage.groups.leader(&new).unwrap_or(fallback))?;
+        self.restart(self.stage.groups.leader(&new).unwrap_or(new.end - 1))?;
         self.stage.await_requests(REQUESTS)
     }
 

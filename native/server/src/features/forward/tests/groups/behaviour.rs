@@ -2,17 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use ferric_sharding::{Change, Group};
+use ferric_sharding::{Change, Group, Phase};
 
 use super::super::client::Client;
 use super::super::world::{TIMEOUT_MS, World};
 use super::{Splitting, UPPER, split, two_groups};
 use crate::features::groups::map::{merge_group_map, take_over_group};
-use crate::features::groups::record::change_group;
+use crate::features::groups::record::{change_group, lead_group};
 use crate::features::groups::tend_groups;
 use crate::features::versions::version_of;
 use crate::node::catalog::catalog_items;
 use crate::state::clients::Transport;
+use crate::testing::splits::store_earlier_split;
 
 const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
 pub(super) const SECOND_IS_DOWN: &str =
@@ -111,7 +112,7 @@ fn moving_slots_wait_for_the_handover_while_the_others_are_served() {
     let mut clients = [0, 1, 2].map(|node| Client::socket(&world, node));
     assert_eq!(clients[0].run(&mut world, "SET a 1"), "OK");
     let mut splitting = Splitting::new(&world, 0, UPPER);
-    splitting.run_until(&mut world, Splitting::FROZEN);
+    splitting.run_until(&mut world, Splitting::PAUSED);
     assert_eq!(clients[0].run(&mut world, "INCR b; INCR a"), "1; (waiting)");
     assert_eq!(clients[1].run(&mut world, "INCR b; DBSIZE"), "2; (waiting)");
     assert_eq!(clients[2].run(&mut world, "INCR b"), "3");
@@ -121,10 +122,24 @@ fn moving_slots_wait_for_the_handover_while_the_others_are_served() {
 }
 
 #[test]
-fn a_new_group_that_does_not_start_is_named_and_an_abort_frees_its_slots() {
+fn a_new_group_without_a_map_does_not_answer_for_the_cluster() {
+    let mut world = World::new();
+    fill(&mut world, 5);
+    let mut splitting = Splitting::new(&world, 0, UPPER);
+    splitting.run_until(&mut world, Splitting::PAUSED - 1);
+    let mut client = Client::socket(&world, 3);
+    assert_eq!(client.run(&mut world, "DBSIZE"), "(waiting)");
+    splitting.run_until(&mut world, Splitting::STEPS);
+    world.pass(300);
+    assert_eq!(client.receive(&mut world, 1), "5");
+}
+
+#[test]
+fn an_abort_frees_the_slots_that_an_earlier_release_has_frozen() {
     let mut world = World::new();
     let mut client = Client::socket(&world, 1);
-    Splitting::new(&world, 0, UPPER).run_until(&mut world, Splitting::FROZEN);
+    store_earlier_split(&world.servers[0], Phase::Frozen);
+    lead_group(&world.servers[0]).expect("readable");
     assert_eq!(client.run(&mut world, "INCR a"), "(waiting)");
     world.pass(TIMEOUT_MS + 200);
     assert!(client.receive(&mut world, 1).starts_with("CLUSTERDOWN The new group 8192 has not"));

@@ -39,11 +39,11 @@ fn every_node_counts_an_unreachable_group_without_any_traffic() {
 fn a_leader_reports_the_phase_of_its_split_and_the_trim() {
     let mut world = World::new();
     let mut splitting = Splitting::new(&world, 0, UPPER);
-    let seen = [1, Splitting::FROZEN, 4, 6, Splitting::STEPS].map(|steps| {
+    let seen = [1, Splitting::PAUSED, 4, 6, Splitting::STEPS].map(|steps| {
         splitting.run_until(&mut world, steps);
         metrics(&world, 0, ["split_phase", "trim_active"])
     });
-    assert_eq!(seen, [[1, 0], [2, 0], [3, 1], [0, 1], [0, 0]]);
+    assert_eq!(seen, [[1, 0], [1, 0], [3, 0], [0, 1], [0, 0]]);
 }
 
 #[test]

@@ -8,33 +8,44 @@ mod order;
 mod search;
 mod seeded;
 
-use ferric_sharding::{Change, Node, Phase, Split};
+use ferric_test_support::Deadline;
 
 use super::client::Client;
-use super::world::{NODES, World, tag_of};
-use crate::features::groups::map::merge_group_map;
-use crate::features::groups::record::{change_group, group_record};
+use super::world::{NODES, World};
+use crate::features::groups::moving::{MoveStep, Moves};
+use crate::features::groups::record::group_record;
 use crate::features::groups::trim::trim_group;
+use crate::node::server::Server;
+use crate::testing::splits::{new_group_disk, plan_split};
 
 /// The slots that the first split moves. The keys `b` and `c` stay, and `a` and `d` move.
 const UPPER: &str = "8192-16383";
 
-/// A split that the test advances, as the splitter would.
+/// A split that the test advances, as the hosts of its leaders would.
 struct Splitting {
     /// A node of the parent.
     parent: usize,
     child: usize,
     slots: &'static str,
     steps: usize,
+    moves: [Moves; 2],
+    reply: Vec<u8>,
 }
 
 impl Splitting {
-    const FROZEN: usize = 2;
+    const PAUSED: usize = 3;
     const ACTIVE: usize = 5;
     const STEPS: usize = 7;
 
     fn new(world: &World, parent: usize, slots: &'static str) -> Splitting {
-        Splitting { parent, child: world.servers.len(), slots, steps: 0 }
+        Splitting {
+            parent,
+            child: world.servers.len(),
+            slots,
+            steps: 0,
+            moves: Default::default(),
+            reply: Vec::new(),
+        }
     }
 
     /// Takes the next step, if the parent has a leader.
@@ -44,44 +55,37 @@ impl Splitting {
             return;
         };
         let id = self.child as u64;
-        let change = |change| drop(change_group(&parent, change).expect("committed"));
+        let record = |server: &Server| group_record(server).expect("a leader");
+        let has_given = || record(&parent).outgoing.is_none_or(|it| it.is_handed_over());
         match self.steps {
-            0 => {
-                let nodes = vec![Node { name: id.to_string(), address: String::new() }];
-                let slots = self.slots.parse().expect("slots");
-                change(Change::Plan(Split {
-                    id,
-                    slots,
-                    nodes,
-                    trim_rate: 0,
-                    phase: Phase::Copying,
-                }));
-            }
-            1 => change(Change::Freeze(id)),
-            2 => {
-                world.commit();
-                let disk =
-                    self.parent.checked_sub(NODES).map_or(&world.disk, |it| &world.group_disks[it]);
-                world.add_group(disk.snapshot());
-            }
-            3 => change(Change::HandOver(id, tag_of(self.child))),
+            0 => plan_split(&parent, id, self.slots),
+            1 => world.add_group(new_group_disk(&parent, id, "store")),
+            2 => self.move_until(world, &parent, || parent.groups().routes.load().is_paused),
+            3 => self.move_until(world, &parent, has_given),
             4 => {
-                // A new leader describes its group at its first review.
-                parent.review_leader(world.now_ms);
                 let child = &world.servers[self.child];
-                merge_group_map(child, &parent.groups().group_map()).expect("the same cluster");
-                change_group(child, Change::Activate(id)).expect("committed");
+                self.move_until(world, &parent, || !record(child).slots.is_empty());
             }
-            5 => change(Change::Finish(id)),
+            5 => self.move_until(world, &parent, || record(&parent).outgoing.is_none()),
             _ => {
-                for server in [&parent, &world.servers[self.child]] {
-                    while group_record(server).expect("a leader").trim.is_some() {
-                        trim_group(server).expect("trimmed");
-                    }
+                while record(&parent).trim.is_some() {
+                    trim_group(&parent).expect("trimmed");
                 }
             }
         }
         self.steps += 1;
+    }
+
+    fn move_until(&mut self, world: &World, parent: &Server, is_done: impl Fn() -> bool) {
+        let deadline = Deadline::start();
+        // A new leader describes its group at its first review.
+        parent.review_leader(world.now_ms);
+        while !is_done() {
+            deadline.check(&format!("the split goes on: {:?}", self.moves[0].progress()));
+            if let MoveStep::Send { request, .. } = self.moves[0].step(parent, Ok(&self.reply)) {
+                self.reply = self.moves[1].answer(&world.servers[self.child], &request);
+            }
+        }
     }
 
     fn run_until(&mut self, world: &mut World, steps: usize) {

@@ -137,7 +137,7 @@ fn a_split_keeps_the_index_and_shows_each_document_once() {
     let mut client = Client::socket(&world, 1);
     client.run(&mut world, &format!("{CREATE}; {DOCUMENTS}"));
     let mut splitting = Splitting::new(&world, 0, UPPER);
-    // Before the trim, both groups have all documents.
+    // Before the trim, the first group has all documents.
     for steps in [Splitting::STEPS - 1, Splitting::STEPS] {
         splitting.run_until(&mut world, steps);
         world.pass(300);

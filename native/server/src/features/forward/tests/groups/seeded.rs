@@ -73,6 +73,9 @@ impl Run {
     fn connect(&mut self, number: usize) -> Caller {
         let transport = if number == 0 { Transport::Embedded } else { Transport::Tcp };
         let node = self.random.usize(..self.world.servers.len());
+        // A new group need not serve clients during its copy.
+        let is_new = self.world.servers[node].groups().routes.load().record.is_provisional();
+        let node = if is_new { 0 } else { node };
         self.connections += 1;
         let client = Client::new(&self.world, node, transport);
         Caller { client, connection: self.connections, due: VecDeque::new() }
@@ -243,6 +246,8 @@ fn simulate(has_faults: bool, count: u64) -> (usize, usize) {
         (0..STEPS).for_each(|_| run.step(has_faults));
         run.finish();
         (0..KEYS.len()).for_each(|key| run.check(key));
+        let refusals = run.history.iter().filter_map(|it| it.outcome.as_ref()?.as_ref().err());
+        refusals.filter(|_| !has_faults).for_each(|refusal| println!("{refusal}"));
         let succeeded = run.history.iter().filter(|it| matches!(it.outcome, Some(Ok(_)))).count();
         (done + succeeded, failed + run.history.len() - succeeded)
     })
