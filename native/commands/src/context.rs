@@ -6,6 +6,7 @@ use ferric_engine::{Access, Engine, Key};
 use ferric_resp::Encoder;
 use ferric_values::Kind;
 
+use crate::consumer_polls::ConsumerPolls;
 use crate::fault::{Fault, Outcome, Rerun};
 use crate::field_expiry::FieldExpiry;
 use crate::limits::Limits;
@@ -67,6 +68,9 @@ pub trait Caller {
     fn scan_cursor(&self, cursor: u64) -> u64 {
         cursor
     }
+
+    /// The empty polls of stream consumers.
+    fn consumer_polls(&self) -> &ConsumerPolls;
 
     /// Whether the user may run a command with these arguments and also read every key.
     fn reads_all_keys(&self, args: Args<'_>) -> bool;

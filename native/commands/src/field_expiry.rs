@@ -13,13 +13,14 @@
 //! fills it again. The background also reads the hashes that are due while they are on disk.
 
 pub mod scan;
+mod statistics;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ferric_engine::{Access, Key, Locked, Meta};
-use ferric_values::hash::{EXPIRING, Edit, Hash};
+use ferric_values::hash::{EXPIRING, Edit, Expiries, Hash};
 use ferric_values::{Collection, StoredValue, ValueChange};
 use parking_lot::Mutex;
 
@@ -29,7 +30,7 @@ use crate::slot;
 use crate::stored::{commit_as, with_elements};
 use scan::Scan;
 
-/// Maximum number of registered hashes, which keeps the registry within about 100 MB.
+/// Maximum number of registered hashes, which keeps the registry within about 200 MB.
 const MAX_HASHES: usize = 1 << 20;
 
 /// Maximum number of hashes per call. Each loses at most a few tens of fields at a time.
@@ -65,6 +66,7 @@ pub struct FieldExpiry {
     /// A hash has been registered since the server started.
     is_used: AtomicBool,
     is_scan_requested: AtomicBool,
+    expired_fields: AtomicU64,
     /// Locked before the shards and `notes`.
     scan: Mutex<Scan>,
 }
@@ -73,6 +75,9 @@ pub struct FieldExpiry {
 struct Notes {
     order: BTreeSet<(u64, Name)>,
     times: HashMap<Name, u64>,
+    /// How many fields of a registered hash have an expiry. The engine expires the last ones
+    /// without counting them.
+    field_counts: HashMap<Name, usize>,
     /// Hashes that the background has to read from disk. As many again as `times` may hold.
     unread: BTreeSet<Name>,
     /// A hash has been left out, which only a scan finds again.
@@ -81,16 +86,33 @@ struct Notes {
 
 impl Default for FieldExpiry {
     fn default() -> FieldExpiry {
-        let (notes, is_used, is_scan_requested, scan) = Default::default();
-        FieldExpiry { earliest_ms: u64::MAX.into(), notes, is_used, is_scan_requested, scan }
+        let (notes, is_used, is_scan_requested, expired_fields, scan) = Default::default();
+        FieldExpiry {
+            earliest_ms: u64::MAX.into(),
+            notes,
+            is_used,
+            is_scan_requested,
+            expired_fields,
+            scan,
+        }
     }
 }
 
 impl FieldExpiry {
     /// Registers a hash that may have an expired field after `at_ms`, in Unix milliseconds.
     pub fn note(&self, database: u16, key: &[u8], at_ms: u64) {
-        let mut notes = self.notes.lock();
+        self.register(&mut self.notes.lock(), (database, Arc::from(key)), at_ms);
+    }
+
+    /// Registers a hash whose edit has been written.
+    pub(crate) fn note_edit(&self, database: u16, key: &[u8], expiries: Expiries) {
         let name: Name = (database, Arc::from(key));
+        let mut notes = self.notes.lock();
+        self.count_fields(&mut notes, name.clone(), expiries);
+        self.register(&mut notes, name, expiries.first_ms);
+    }
+
+    fn register(&self, notes: &mut Notes, name: Name, at_ms: u64) {
         self.is_used.store(true, Ordering::Relaxed);
         match notes.times.get(&name) {
             Some(&noted) if noted <= at_ms => return,
@@ -102,7 +124,7 @@ impl FieldExpiry {
         }
         notes.times.insert(name.clone(), at_ms);
         notes.order.insert((at_ms, name));
-        self.publish(&notes);
+        self.publish(notes);
     }
 
     /// Leaves a hash whose next expiry is unknown, or is due, to the background.
@@ -205,7 +227,7 @@ impl FieldExpiry {
     ) -> bool {
         let (now_ms, mut fetches) = (access.now_ms(), 0);
         let outcome = loop {
-            match remove_expired_fields(access, (database, &key), shards, events, caller) {
+            match remove_expired_fields(self, access, (database, &key), shards, events, caller) {
                 Err(Fault::Rerun(Rerun::Cold))
                     if caller == Caller::Background && fetches < MAX_FETCHES =>
                 {
@@ -217,7 +239,7 @@ impl FieldExpiry {
         };
         match outcome {
             Ok(Some(next_ms)) => self.note(database, &key, next_ms),
-            Ok(None) => {}
+            Ok(None) => self.forget_field_count(&(database, key)),
             Err(Fault::Rerun(Rerun::Cold)) if caller == Caller::Executor => {
                 drop(access.take_missing());
                 self.note_unread((database, key));
@@ -253,6 +275,7 @@ pub(crate) fn has_field_expiry(meta: Meta) -> bool {
 /// Removes a hash's expired fields, and the key with the last of them. Returns the earliest
 /// remaining expiry.
 fn remove_expired_fields(
+    registry: &FieldExpiry,
     access: &mut Access<'_>,
     (database, key): (u16, &[u8]),
     shards: u16,
@@ -269,11 +292,21 @@ fn remove_expired_fields(
     if locked.is_expiry_held() {
         return Err(Fault::Rerun(Rerun::Contended));
     }
+    let mut expiries = None;
     let mut plan = |is_single: bool| {
-        read_hash(&mut locked, &key, caller, |held| match held.view.live(now_ms).is_empty() {
-            true => Ok(Some(ValueChange::Delete)),
-            false if is_single => Ok(Edit::sweeping(Some(held), now_ms, 0, 1).finish()?),
-            false => Ok(Edit::new(Some(held), now_ms, 0).finish()?),
+        read_hash(&mut locked, &key, caller, |held| {
+            let live = held.view.live(now_ms);
+            if live.is_empty() {
+                expiries = Some(Expiries { first_ms: 0, remaining: 0, removed: live.stored() });
+                return Ok(Some(ValueChange::Delete));
+            }
+            let edit = if is_single {
+                Edit::sweeping(Some(held), now_ms, 0, 1)
+            } else {
+                Edit::new(Some(held), now_ms, 0)
+            };
+            expiries = edit.expiries();
+            Ok(edit.finish()?)
         })
     };
     let change = match plan(false) {
@@ -283,6 +316,9 @@ fn remove_expired_fields(
     }?;
     if let Some(change) = change {
         commit_as(&mut locked, events, (Class::Hash, "hexpired"), key, change)?;
+    }
+    if let Some(expiries) = expiries {
+        registry.count_fields(&mut registry.notes.lock(), (database, key.bytes.into()), expiries);
     }
     read_hash(&mut locked, &key, caller, |held| Ok(held.view.first_expiry()))
 }

@@ -4,6 +4,7 @@
 //! servers, connections or users. A command reaches its caller only through the trait [`Caller`].
 
 pub mod arguments;
+pub mod consumer_polls;
 pub mod context;
 pub mod database_set;
 pub mod eviction;

@@ -389,6 +389,7 @@ impl EventLoop {
                     self.schedule(key);
                 }
                 _ => {
+                    connection.client.note_input_overflow();
                     connection.client.log_disconnect(if connection.is_authenticated() {
                         "it is not reading replies, and its input exceeds client-query-buffer-limit"
                     } else {

@@ -115,6 +115,7 @@ pub(super) fn routing_traits(full_name: &str, command: &Command) -> [Option<Trai
         "watch" => Some(Trait::Watches),
         "subscribe" | "ssubscribe" => Some(Trait::SubscribesToChannels),
         "dbsize" | "keys" | "scan" | "randomkey" => Some(Trait::ListsKeys),
+        "xinfo|consumers" | "xinfo|stream" => Some(Trait::UsesAccessStats),
         "client|no-touch" => Some(Trait::ChangesConnection),
         "client|caching" => Some(Trait::ChoosesCaching),
         "cluster|countkeysinslot" | "cluster|getkeysinslot" => Some(Trait::ReadsSlot),

@@ -105,6 +105,7 @@ impl EventLoop {
         if !is_closing && (is_full || !connection.is_authenticated()) {
             if is_full && connection.client.is_blocked() {
                 let reason = "it is blocked, and its input exceeds client-query-buffer-limit";
+                connection.client.note_input_overflow();
                 connection.client.log_disconnect(reason);
                 return self.close(key);
             }

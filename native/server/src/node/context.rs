@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use ferric_commands::consumer_polls::ConsumerPolls;
 use ferric_commands::context::KeyFilter;
 use ferric_commands::slot::slot_of;
 use ferric_commands::streaming::Continuation;
@@ -97,6 +98,10 @@ impl Caller for Invocation<'_> {
         if ferric_sharding::ScanCursor::spans_groups(cursor) && has_moves() { 0 } else { cursor }
     }
 
+    fn consumer_polls(&self) -> &ConsumerPolls {
+        &self.server.node.consumer_polls
+    }
+
     fn reads_all_keys(&self, args: Args<'_>) -> bool {
         self.server.reads_all_keys(self.session, args)
     }
@@ -133,5 +138,11 @@ pub fn engine_stats(ctx: &Context<'_, '_>) -> Stats {
 pub(crate) fn external_counters(ctx: &Context<'_, '_>) -> ExternalCounters {
     let stats = engine_stats(ctx);
     let evicted = ctx.limits.eviction.evicted();
-    ExternalCounters { expired: stats.expired, evicted, freed: stats.objects_freed }
+    ExternalCounters {
+        expired: stats.expired,
+        evicted,
+        freed: stats.objects_freed,
+        expired_fields: ctx.field_expiry.expired_fields(),
+        evicted_scripts: ctx.caller.server.node.scripts.evicted(),
+    }
 }

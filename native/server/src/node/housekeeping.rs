@@ -71,6 +71,7 @@ impl Server {
             let is_slow = client.is_too_slow(self.output_limit_of(client), now_ms)
                 || client.mailbox().is_overdue(limits.pubsub(), now_ms);
             if is_slow {
+                client.overflowed.store(true, Relaxed);
                 client.log_disconnect(
                     "its pending output has been over the soft client-output-buffer-limit for too long",
                 );

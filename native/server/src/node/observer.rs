@@ -98,10 +98,15 @@ impl KeyspaceObserver {
             || self.tracking.is_wanted()
     }
 
-    /// [`Observer::changed`] while there are search indexes.
+    /// [`Observer::changed`] while there are search indexes, and for a hash's last fields.
     #[inline(never)]
     fn index_and_report(&self, space: u16, key: &[u8], change: Change) -> bool {
-        self.search.changed(space, key);
+        if change == Change::Emptied {
+            self.field_expiry.note_emptied(space, key);
+        }
+        if self.search.is_active() {
+            self.search.changed(space, key);
+        }
         self.is_observed() && self.report(space, key, change)
     }
 
@@ -140,7 +145,7 @@ impl KeyspaceObserver {
 
 impl Observer for KeyspaceObserver {
     fn changed(&self, space: u16, key: &[u8], change: Change) -> bool {
-        if self.search.is_active() {
+        if self.search.is_active() || change == Change::Emptied {
             return self.index_and_report(space, key, change);
         }
         self.is_observed() && self.report(space, key, change)
@@ -160,7 +165,9 @@ impl Observer for KeyspaceObserver {
     }
 
     fn follows_expiry(&self, change: Change) -> bool {
-        has_event(self.config.events(), change) || self.tracking.is_wanted()
+        has_event(self.config.events(), change)
+            || self.tracking.is_wanted()
+            || change == Change::Emptied && self.field_expiry.is_used()
     }
 
     fn can_report(&self) -> bool {

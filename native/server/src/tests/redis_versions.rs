@@ -113,3 +113,53 @@ fn coordinates_are_shortest_only_as_redis_8() {
         assert!(fixture.run("GEOPOS g p").ends_with(&format!("\n{latitude}\r\n")));
     }
 }
+
+#[test]
+fn an_empty_poll_creates_its_consumer_and_then_resets_its_idle_time_without_a_write() {
+    const START_MS: u64 = 1_000_000_000_000;
+    for poll in [
+        "XREADGROUP GROUP g worker STREAMS jobs >",
+        "XREADGROUP GROUP g worker BLOCK 0 STREAMS jobs >",
+        "XREADGROUP GROUP g worker STREAMS jobs 0",
+        "XAUTOCLAIM jobs g worker 0 0",
+        "XCLAIM jobs g worker 0 1-1",
+    ] {
+        let server = Fixture::asynchronous_at(START_MS).server;
+        let run = |after_ms: u64, command: &str| {
+            let mut session = server.connect(crate::testing::local_peer(7)).expect("accepted");
+            let mut out = Vec::new();
+            let input = format!("{command}\r\n");
+            let now_us = (START_MS + after_ms) * 1000;
+            server.execute_at(&mut session, input.as_bytes(), &mut out, true, now_us);
+            String::from_utf8_lossy(&out).replace("\r\n", " ")
+        };
+        run(0, "XGROUP CREATE jobs g $ MKSTREAM");
+        run(0, poll);
+        let written = server.engine().written();
+        run(100, poll);
+        assert_eq!(server.engine().written(), written, "{poll}");
+        let listed = run(130, "XINFO CONSUMERS jobs g");
+        assert!(listed.ends_with("idle :30 $8 inactive :-1 "), "{poll}: {listed}");
+        let seen = format!("seen-time :{}", START_MS + 100);
+        assert!(run(130, "XINFO STREAM jobs FULL").contains(&seen), "{poll}");
+        run(200, "XADD jobs 1-1 f v\r\nXREADGROUP GROUP g worker STREAMS jobs >");
+        assert!(run(205, "XINFO CONSUMERS jobs g").contains("idle :5 "), "{poll}");
+    }
+}
+
+#[test]
+fn other_changes_of_redis_7_2_follow_the_reported_version() {
+    for (commands, old, new) in [
+        ("HELLO 3;SUBSCRIBE c;PUBLISH c m", "m :1 ", ":1 >3 $7 message $1 c $1 m "),
+        ("HELLO 2 SETNAME n AUTH nobody wrong;CLIENT GETNAME", "$1 n ", "$-1 "),
+        ("XADD s 2 f v;XDEL s 2;XSETID s 1", "+OK ", "max_deleted_entry_id "),
+        ("LPOS l a RANK -9223372036854775808", "$-1 ", "and 9223372036854775807 "),
+        ("XGROUP CREATE s g $ MKSTREAM;XCLAIM s g c 0 1;XINFO CONSUMERS s g", "*0 ", ":-1 "),
+    ] {
+        for (version, end) in [("7.0.0", old), ("7.4.0", new)] {
+            let mut fixture = reporting(version);
+            let replies: String = commands.split(';').map(|it| fixture.run(it)).collect();
+            assert!(replies.replace("\r\n", " ").ends_with(end), "{version}: {replies}");
+        }
+    }
+}

@@ -12,6 +12,17 @@ use crate::{Collection, StoredValue, ValueChange};
 /// Maximum number of expired fields that an edit of a large hash removes as a side effect.
 const MAX_SWEPT_FIELDS: usize = 32;
 
+/// See [`Edit::expiries`].
+#[derive(Clone, Copy)]
+pub struct Expiries {
+    /// A time before which no field expires.
+    pub first_ms: u64,
+    /// The number of stored fields that have an expiry.
+    pub remaining: usize,
+    /// The number of expired fields that the edit removes.
+    pub removed: usize,
+}
+
 /// An edit in progress.
 pub struct Edit<'h, 'a> {
     held: Option<StoredValue<'h, Hash>>,
@@ -24,6 +35,8 @@ pub struct Edit<'h, 'a> {
     /// Stored fields after the change, and those of them with an expiry.
     len: usize,
     expiring: usize,
+    /// The number of expired fields that this edit removes.
+    expired: usize,
     /// Upper bound on the fields' expiries.
     last_expiry: u64,
     /// Lower bound on the fields' expiries.
@@ -65,11 +78,13 @@ impl<'h, 'a> Edit<'h, 'a> {
             swept: SmallVec::new(),
             len: live.stored(),
             expiring: 0,
+            expired: 0,
             last_expiry: 0,
             first_expiry,
         };
         if may_expire {
             edit.sweep(max_swept);
+            edit.expired = live.stored() - edit.len;
         }
         edit
     }
@@ -120,9 +135,14 @@ impl<'h, 'a> Edit<'h, 'a> {
         self.held.is_some()
     }
 
-    /// A time before which no field expires after the change; `None` if none ever does.
-    pub fn first_expiry(&self) -> Option<u64> {
-        self.first_expiry
+    /// The state of the fields' expiry after the change; `None` if no field has had an expiry.
+    #[inline]
+    pub fn expiries(&self) -> Option<Expiries> {
+        Some(Expiries {
+            first_ms: self.first_expiry?,
+            remaining: self.expiring,
+            removed: self.expired,
+        })
     }
 
     /// The field with the edit so far applied, except that a value set by the edit is not visible.

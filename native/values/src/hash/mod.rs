@@ -28,7 +28,7 @@ use ferric_engine::{Image, Malformed, Object, Upcoming};
 
 pub use build::Builder;
 pub use decoder::HashDecoder;
-pub use edit::Edit;
+pub use edit::{Edit, Expiries};
 use fields::Fields;
 pub use live::Live;
 use packed::{Draft, Packed};

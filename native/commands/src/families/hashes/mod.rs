@@ -82,11 +82,11 @@ fn change<'a>(
     let events = ctx.events.wants(Class::Hash).then(Vec::new);
     let mut changing = ChangeContext { reply: &mut *ctx.reply, lookup, thresholds, events };
     // The change is too large to be returned cheaply through several calls.
-    let (mut change, mut first_expiry) = (None, None);
+    let (mut change, mut expiries) = (None, None);
     lookup.edit_as::<Hash, _>(&mut locked, &key, |held| {
         let mut edit = Edit::new(held, now_ms, names);
         make(&mut edit, &mut changing)?;
-        first_expiry = edit.first_expiry();
+        expiries = edit.expiries();
         if let Some(made) = edit.finish()? {
             change.get_or_insert(made);
         }
@@ -94,8 +94,8 @@ fn change<'a>(
     })?;
     if let Some(change) = &change {
         change.write(&mut locked, &key)?;
-        if let Some(at_ms) = first_expiry {
-            field_expiry.note(database, key.bytes, at_ms);
+        if let Some(expiries) = expiries {
+            field_expiry.note_edit(database, key.bytes, expiries);
         }
     }
     if let Some(events) = &changing.events {

@@ -8,6 +8,7 @@ use ferric_values::list::{End, List, View};
 use ferric_values::pattern::is_option;
 
 use super::MAX_COMPARED;
+use crate::RedisVersion;
 use crate::arguments::{parse_at_least, parse_i64_or_fault};
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome, SYNTAX};
@@ -61,6 +62,12 @@ fn parse_rank(arg: &[u8]) -> Result<(u64, bool), Fault> {
 /// `LPOS key element [RANK rank] [COUNT num-matches] [MAXLEN len]`
 pub fn lpos(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (element, options) = (args[2], Options::parse(&args[3..])?);
+    if options.rank == 0 && ctx.limits.redis_version() != RedisVersion::V7_0 {
+        let max = i64::MAX;
+        return Err(
+            format!("ERR value is out of range, value must between -{max} and {max}").into()
+        );
+    }
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let Context { access, reply, .. } = ctx;
     lookup.view_paged_as::<List, _>(access, &key, |held, pages| match (held, options.count) {

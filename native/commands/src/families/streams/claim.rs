@@ -9,6 +9,7 @@ use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 use ferric_values::stream::{Delta, Fetched, Group, Id, Pending, PendingRange, Stream};
 
+use super::counts_empty_polls;
 use super::ids::{parse, parse_from};
 use super::pending::{next_delivery_count, since};
 use super::read_group::Batch;
@@ -108,6 +109,7 @@ fn run(
     decide: impl FnOnce(&mut Claim<'_>, &mut Encoder) -> Outcome,
 ) -> Outcome {
     let (key, lookup, now_ms) = (ctx.key(args[1]), Lookup::new(ctx), ctx.now_ms());
+    let counts_polls = counts_empty_polls(ctx);
     let mut locked = ctx.access.acquire(&key)?;
     lookup.read(&mut locked, &key)?;
     let made = lookup.again().modify_paged::<Stream, _>(&mut locked, &key, |held, pages| {
@@ -116,8 +118,13 @@ fn run(
         let group = stream.group(args[2]).ok_or_else(|| no_group(args[1], args[2], ""))?;
         let mut claim = Claim::new((&stream, pages), group, args[2], now_ms);
         decide(&mut claim, ctx.reply)?;
-        let is_new = claim.creates(args[3]);
-        let Some(delta) = claim.finish(args[3]) else { return Ok(None) };
+        let known = group.named(args[3]);
+        if let Some(known) = known.filter(|_| counts_polls) {
+            ctx.caller.consumer_polls().note(&key, args[2], known, now_ms);
+        }
+        let is_new =
+            known.is_none() && (counts_polls || claim.changed.values().any(Option::is_some));
+        let Some(delta) = claim.finish(args[3], is_new) else { return Ok(None) };
         Ok(Some((held.change(held.meta, delta.as_bytes(), 1)?, is_new)))
     })?;
     let Some((change, is_new)) = made else { return Ok(()) };
@@ -212,19 +219,17 @@ impl<'a> Claim<'a> {
         Ok(())
     }
 
-    /// Whether the claim creates this consumer.
-    fn creates(&self, consumer: &[u8]) -> bool {
-        self.changed.values().any(Option::is_some) && self.group.named(consumer).is_none()
-    }
-
     /// The delta of the claim, if it changes anything.
-    fn finish(self, consumer: &[u8]) -> Option<Delta> {
+    fn finish(self, consumer: &[u8], is_new: bool) -> Option<Delta> {
         let moved = self.options.last > self.group.last;
-        if !moved && self.changed.is_empty() {
+        if !moved && !is_new && self.changed.is_empty() {
             return None;
         }
         let mut delta = Delta::default();
         delta.group(self.name);
+        if is_new {
+            delta.consumer(consumer, self.now_ms, 0);
+        }
         if moved {
             delta.set_group_position(self.options.last, self.group.read);
         }

@@ -4,6 +4,7 @@ use ferric_values::pattern::is_option;
 use ferric_values::stream::{Delta, Id, Stream, View};
 
 use super::ids::parse;
+use crate::RedisVersion;
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome, SYNTAX};
@@ -94,8 +95,17 @@ pub fn xsetid(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let Some(held) = lookup.modify_as::<Stream>(&mut locked, &key)? else {
         return Err(Fault::error("ERR no such key"));
     };
-    counters.check(held.view)?;
     let state = held.view.state();
+    // A replayed log may come from Redis 7.0, which lets a deleted ID be used again.
+    if counters.last < state.max_deleted
+        && ctx.limits.redis_version() != RedisVersion::V7_0
+        && !ctx.caller.is_replaying()
+    {
+        return Err(Fault::error(
+            "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id",
+        ));
+    }
+    counters.check(held.view)?;
     let mut delta = Delta::default();
     delta.set_state(
         counters.last,

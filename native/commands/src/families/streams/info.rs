@@ -35,31 +35,41 @@ pub fn help(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     families::help(ctx.reply, "XINFO", HELP)
 }
 
+/// When a consumer of the named group last asked for entries, in Unix milliseconds.
+type SeenTime<'s> = &'s dyn Fn(&[u8], &Consumer) -> u64;
+
 /// Calls `describe` to reply about the stream in `args`.
 fn about(
     ctx: &mut Context<'_, '_>,
     args: Args<'_>,
-    describe: impl FnOnce(&mut Encoder, &Stream, &mut Budget<'_>, &mut dyn PageSource) -> Outcome,
+    describe: impl FnOnce(
+        &mut Encoder,
+        &Stream,
+        &mut Budget<'_>,
+        &mut dyn PageSource,
+        SeenTime<'_>,
+    ) -> Outcome,
 ) -> Outcome {
     let (key, lookup, mut budget) = (ctx.key(args[2]), Lookup::new(ctx), Budget::new(ctx));
-    let Context { access, reply, .. } = ctx;
+    let Context { access, reply, caller, .. } = ctx;
+    let seen_ms = |group: &[u8], it: &Consumer| caller.consumer_polls().seen_ms(&key, group, it);
     lookup.view_paged_as::<Stream, _>(access, &key, |held, pages| {
         let held = held.ok_or(Fault::error("ERR no such key"))?;
-        describe(reply, &*held.view.to_stream()?, &mut budget, pages)
+        describe(reply, &*held.view.to_stream()?, &mut budget, pages, &seen_ms)
     })
 }
 
 /// `XINFO CONSUMERS key group`
 pub fn consumers(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let now_ms = ctx.now_ms();
-    about(ctx, args, |reply, stream, budget, _| {
+    about(ctx, args, |reply, stream, budget, _, seen_ms| {
         let group = stream.group(args[3]).ok_or_else(|| no_group_at_key(args[2], args[3]))?;
         reply.array(group.consumer_count());
         for consumer in group.consumers() {
             reply.map(4);
             put_name(reply, &consumer.name);
             put_number(reply, "pending", consumer.pending_count() as i64);
-            put_number(reply, "idle", since(now_ms, consumer.seen_ms).max(0));
+            put_number(reply, "idle", since(now_ms, seen_ms(args[3], consumer)).max(0));
             let inactive = active_ms(consumer).map_or(-1, |time| since(now_ms, time).max(0));
             put_number(reply, "inactive", inactive);
             budget.spend(reply)?;
@@ -70,7 +80,7 @@ pub fn consumers(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `XINFO GROUPS key`
 pub fn groups(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    about(ctx, args, |reply, stream, budget, _| {
+    about(ctx, args, |reply, stream, budget, _, _| {
         let counting = counting(stream.view());
         reply.array(stream.groups().len());
         for (name, group) in stream.groups() {
@@ -90,7 +100,7 @@ pub fn stream(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (lookup, now_ms) = (Lookup::new(ctx), ctx.now_ms());
     let as_redis_8 = ctx.limits.redis_version() == RedisVersion::V8_8;
     let unused = as_redis_8.then(|| Idempotence::new(Recorder::new(ctx).defaults));
-    about(ctx, args, |reply, stream, budget, pages| {
+    about(ctx, args, |reply, stream, budget, pages, seen_ms| {
         if stream.footprint().slices > 0 {
             // Counting the nodes of the radix tree visits each of them.
             lookup.bound(stream.view().span_count(), MAX_KEYS)?;
@@ -123,7 +133,7 @@ pub fn stream(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             if let Some(count) = released {
                 put_number(reply, "nacked-count", count as i64);
             }
-            put_group(reply, (group, pages), count, budget)?;
+            put_group(reply, (group, pages), |it| seen_ms(name, it), count, budget)?;
         }
         Ok(())
     })
@@ -222,6 +232,7 @@ fn put_progress(reply: &mut Encoder, group: &Group, counting: &ReadCounter) {
 fn put_group(
     reply: &mut Encoder,
     (group, pages): (&Group, &mut dyn PageSource),
+    seen_ms: impl Fn(&Consumer) -> u64,
     count: u64,
     budget: &mut Budget<'_>,
 ) -> Outcome {
@@ -241,7 +252,7 @@ fn put_group(
     reply.bulk_str("consumers");
     reply.array(group.consumer_count());
     for consumer in group.consumers() {
-        put_consumer(reply, (group, pages), consumer, count, budget)?;
+        put_consumer(reply, (group, pages), consumer, seen_ms(consumer), count, budget)?;
     }
     Ok(())
 }
@@ -255,12 +266,13 @@ fn put_consumer(
     reply: &mut Encoder,
     (group, pages): (&Group, &mut dyn PageSource),
     consumer: &Consumer,
+    seen_ms: u64,
     count: u64,
     budget: &mut Budget<'_>,
 ) -> Outcome {
     reply.map(5);
     put_name(reply, &consumer.name);
-    put_number(reply, "seen-time", consumer.seen_ms as i64);
+    put_number(reply, "seen-time", seen_ms as i64);
     put_number(reply, "active-time", active_ms(consumer).map_or(-1, |time| time as i64));
     put_number(reply, "pel-count", consumer.pending_count() as i64);
     reply.bulk_str("pending");

@@ -21,6 +21,8 @@ mod tests;
 
 use ferric_engine::Format;
 
+use crate::RedisVersion;
+use crate::context::Context;
 use crate::families::key_specs::{key, key_at};
 use crate::fault::Outcome;
 use crate::stored::Lookup;
@@ -33,6 +35,12 @@ fn require_format_5(lookup: &Lookup<'_>, feature: &str) -> Outcome {
     }
     let remedy = "bin/ferricstore cluster finalize";
     Err(format!("ERR {feature} is not available until the cluster is finalized: {remedy}").into())
+}
+
+/// Whether a read or a claim that finds nothing creates its consumer and resets its idle time. A
+/// replayed log creates its consumers explicitly.
+fn counts_empty_polls(ctx: &Context<'_, '_>) -> bool {
+    ctx.limits.redis_version() != RedisVersion::V7_0 && !ctx.caller.is_replaying()
 }
 
 /// The family's part of the command table.

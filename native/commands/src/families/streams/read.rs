@@ -10,6 +10,7 @@ use ferric_values::{Kind, StoredValue};
 
 use super::ids::{is_sign, parse};
 use super::reply::{Budget, Caps, Selection, put_entries};
+use crate::RedisVersion;
 use crate::arguments::{check_deadline, parse_i64_or_fault};
 use crate::context::{Args, BlockRequest, Context};
 use crate::fault::{Fault, Outcome, SYNTAX};
@@ -99,10 +100,13 @@ impl<'a> Request<'a> {
         }
         let streams = streams.ok_or(SYNTAX)?;
         if streams.len() % 2 == 1 {
-            return Err(Fault::error(
-                "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be \
-                 specified.",
-            ));
+            let (name, id) = match ctx.limits.redis_version() {
+                RedisVersion::V7_0 => ("XREAD", "ID or '$'"),
+                _ if of_group => ("'xreadgroup'", "ID or '>'"),
+                _ => ("'xread'", "ID, '+', or '$'"),
+            };
+            let rule = format!("for each stream key an {id} must be specified.");
+            return Err(format!("ERR Unbalanced {name} list of streams: {rule}").into());
         }
         if of_group && request.group.is_none() {
             return Err(Fault::error("ERR Missing GROUP option for XREADGROUP"));

@@ -5,6 +5,7 @@ use ferric_resp::Encoder;
 use ferric_values::stream::{Delta, Group, Id, IdleEntries, Located, PendingRange, Stream, View};
 use ferric_values::{Collection, Kind};
 
+use super::counts_empty_polls;
 use super::ids::{is_sign, parse};
 use super::lag::ReadCounter;
 use super::pending::{next_delivery_count, since};
@@ -38,6 +39,7 @@ pub fn xreadgroup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (lookup, budget, now_ms) =
         (Lookup::new(ctx), Budget::new(ctx).capped(request.caps), ctx.now_ms());
     let may_wait = ctx.may_wait();
+    let counts_polls = counts_empty_polls(ctx);
     let mut locked = ctx.access.acquire_all(&keys)?;
     let (mut after, mut expiry_ms) = (Vec::with_capacity(keys.len()), None);
     let reports_removal =
@@ -85,28 +87,28 @@ pub fn xreadgroup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             for earlier in before {
                 stream = std::borrow::Cow::Owned(stream.after(&deltas[earlier])?);
             }
-            let delta = delivery.from(&stream, pages, key.bytes, after[at])?;
-            let is_new = stream.group(name).is_some_and(|group| group.named(consumer).is_none());
-            if is_new && !delta.is_empty() {
+            let mut delta = delivery.from(&stream, pages, key.bytes, after[at])?;
+            let known = stream.group(name).and_then(|group| group.named(consumer));
+            if delta.is_empty() && (counts_polls || matches!(after[at], Start::Pending(_))) {
+                match known {
+                    Some(known) => ctx.caller.consumer_polls().note(key, name, known, now_ms),
+                    // The consumer was deleted while it waited.
+                    None if ctx.caller.has_waited() => {}
+                    None => {
+                        delta.group(name);
+                        delta.consumer(consumer, now_ms, 0);
+                    }
+                }
+            }
+            if known.is_none() && !delta.is_empty() {
                 new_consumer_keys.push(key);
             }
             Ok(delta)
         })?;
         deltas.push(delta);
     }
-    if let Some(timeout_ms) = request.block_ms
-        && delivery.served.is_empty()
-        && may_wait
-    {
-        let expires_in_ms = expiry_ms.map(|end| end.saturating_sub(now_ms));
-        let expires_in_ms = expires_in_ms.into_iter().chain(delivery.next_claim_ms).min();
-        let request = BlockRequest {
-            of_group: true,
-            expires_in_ms,
-            ..BlockRequest::new(args, request.keys, Kind::Stream, timeout_ms)
-        };
-        return Err(ctx.caller.wait(request));
-    }
+    let block_ms = request.block_ms.filter(|_| delivery.served.is_empty() && may_wait);
+    let next_claim_ms = delivery.next_claim_ms;
     delivery.served.end(ctx.reply);
     let mut changes = Vec::with_capacity(keys.len());
     for (at, key) in keys.iter().enumerate() {
@@ -122,14 +124,20 @@ pub fn xreadgroup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         }
         changes.push((*key, held.change(held.meta, delta.as_bytes(), 1)?));
     }
-    if changes.is_empty() {
-        return Ok(());
+    if !changes.is_empty() {
+        tend(&mut locked, &changes)?;
     }
-    tend(&mut locked, &changes)?;
     for key in new_consumer_keys {
         ctx.events.note(Class::Stream, "xgroup-createconsumer", key);
     }
-    Ok(())
+    // A call that blocks has written at most its new consumer, which its rerun finds.
+    let Some(timeout_ms) = block_ms else { return Ok(()) };
+    let expires_in_ms = expiry_ms.map(|end| end.saturating_sub(now_ms));
+    Err(ctx.caller.wait(BlockRequest {
+        of_group: true,
+        expires_in_ms: expires_in_ms.into_iter().chain(next_claim_ms).min(),
+        ..BlockRequest::new(args, request.keys, Kind::Stream, timeout_ms)
+    }))
 }
 
 /// Where a consumer starts reading.
@@ -195,12 +203,11 @@ impl Delivery<'_, '_> {
         if let Start::Pending(after) = start {
             self.served.stream(self.reply, key);
             delta.group(self.name);
-            self.again((view, pages), group, after, &mut delta)?;
-            return Ok(delta);
+            let count = self.again((view, pages), group, after, &mut delta)?;
+            return Ok(if count > 0 { delta } else { Delta::default() });
         }
         let idle = self.idle_entries((view, pages), group)?;
         let has_new = view.last_id().is_some_and(|last| last > group.last);
-        // In Redis 7.0, a read that finds nothing has no effect and creates no consumer.
         if idle.is_none() && !has_new {
             return Ok(delta);
         }
@@ -309,14 +316,14 @@ impl Delivery<'_, '_> {
         Ok(ids.len())
     }
 
-    /// Delivers the consumer's pending entries again.
+    /// Delivers the consumer's pending entries again, and returns their number.
     fn again(
         &mut self,
         (view, pages): (View<'_>, &mut dyn PageSource),
         group: &Group,
         after: Id,
         delta: &mut Delta,
-    ) -> Outcome {
+    ) -> Result<usize, Fault> {
         let consumer = group.named(self.consumer);
         delta.consumer(self.consumer, self.now_ms, consumer.map_or(0, |before| before.active_ms));
         let from = after.next().unwrap_or(Id::MAX);
@@ -349,7 +356,7 @@ impl Delivery<'_, '_> {
         }
         batch.flush(delta);
         self.reply.end_deferred_array(mark, count);
-        Ok(())
+        Ok(count)
     }
 }
 

@@ -135,6 +135,7 @@ fn resetstat(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let others = external_counters(ctx);
     ctx.caller.server.stats().reset_external(others);
     ctx.caller.server.stats().reset();
+    ctx.caller.server.clients().reset_statistics();
     ctx.reply.ok();
     Ok(())
 }

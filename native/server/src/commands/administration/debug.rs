@@ -96,7 +96,7 @@ fn unknown(name: &[u8]) -> Fault {
 /// does the sleeping.
 fn sleep(ctx: &mut Context<'_, '_>, seconds: &[u8]) -> Outcome {
     let embedded = ctx.caller.session.peer().transport == Transport::Embedded;
-    if !embedded && ctx.caller.session.toggle_pause() {
+    if !embedded && ctx.caller.session.has_slept() {
         ctx.reply.ok();
         return Ok(());
     }

@@ -2,8 +2,9 @@
 //! is zero if clients rely on it.
 
 use std::fmt::Write;
+use std::sync::atomic::Ordering::Relaxed;
 
-use ferric_commands::table;
+use ferric_commands::{RedisVersion, table};
 use ferric_engine::Stats;
 use ferric_runtime::time;
 
@@ -19,6 +20,7 @@ use crate::node::memory_use::MemoryUse;
 use crate::node::metrics::{METRICS, Reader, Sources};
 use crate::node::min_replicas::good_replicas;
 use crate::state::clients::Client;
+use crate::state::clients::pause::Scope;
 use crate::state::pubsub::Topic;
 
 pub(crate) const HANDLERS: Handlers = &[("info", info)];
@@ -155,6 +157,23 @@ fn clients(text: &mut Text, ctx: &mut Context<'_, '_>) {
     let (engine, pause) = (ctx.caller.server.engine(), &ctx.caller.server.node.pause);
     let replaying = engine.expiry_holds().saturating_sub(pause.holds_expiry().into());
     text.field("replaying_clients", replaying);
+    let count =
+        |is_counted: fn(&Client) -> bool| clients.iter().filter(|it| is_counted(it)).count();
+    text.field("pubsub_clients", count(Client::is_subscriber));
+    text.field("watching_clients", count(|it| it.watched_keys.load(Relaxed) > 0));
+    text.field("total_watched_keys", ctx.caller.server.node.watches.key_count());
+    let blocked = ctx.caller.server.node.blocked.statistics();
+    text.field("clients_in_timeout_table", blocked.with_timeout);
+    text.field("total_blocking_keys", blocked.keys);
+    text.field("total_blocking_keys_on_nokey", blocked.keys_of_groups);
+    let (reason, actions, remaining_ms) = match pause.remaining(steady_ms()) {
+        None => ("none", "none", 0),
+        Some((Scope::Writes, remaining_ms)) => ("client_pause", "write", remaining_ms),
+        Some((Scope::All, remaining_ms)) => ("client_pause", "all", remaining_ms),
+    };
+    text.field("paused_reason", reason);
+    text.field("paused_actions", actions);
+    text.field("paused_timeout_milliseconds", remaining_ms);
 }
 
 fn memory(text: &mut Text, ctx: &mut Context<'_, '_>) {
@@ -177,8 +196,16 @@ fn memory(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("used_memory_cache", stats.cache_bytes);
     let (scripts, script_bytes, lua_bytes) = ctx.caller.server.node.scripts.statistics();
     text.field("used_memory_vm_eval", lua_bytes);
-    text.field("used_memory_lua", lua_bytes);
-    text.field("used_memory_scripts", script_bytes);
+    text.bytes("used_memory_lua", lua_bytes as u64);
+    // Functions share the interpreters of scripts.
+    text.field("used_memory_vm_functions", 0);
+    text.bytes("used_memory_vm_total", lua_bytes as u64);
+    let libraries = ctx.caller.server.node.scripts.current_libraries();
+    text.field("used_memory_scripts_eval", script_bytes);
+    text.field("used_memory_functions", libraries.text_bytes());
+    text.bytes("used_memory_scripts", (script_bytes + libraries.text_bytes()) as u64);
+    text.field("number_of_functions", libraries.function_count());
+    text.field("number_of_libraries", libraries.all().len());
     text.field("number_of_cached_scripts", scripts);
     text.field("mem_clients_normal", memory.clients);
     text.field("mem_clients_slaves", 0);
@@ -255,6 +282,8 @@ fn stats(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("sync_partial_err", 0);
     let others = ctx.caller.server.stats().external_since_reset(external_counters(ctx));
     text.field("expired_keys", others.expired);
+    text.field("expired_subkeys", others.expired_fields);
+    text.field("evicted_scripts", others.evicted_scripts);
     let eviction = ctx.caller.server.config().eviction();
     let (exceeded_ms, current_ms) = eviction.exceeded_ms(ctx.now_ms());
     text.field("evicted_keys", others.evicted);
@@ -274,6 +303,22 @@ fn stats(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("tracking_total_prefixes", tracked.prefixes);
     text.field("total_error_replies", totals.errors);
     text.field("total_reads_processed", totals.reads);
+    text.field("migrate_cached_sockets", 0);
+    let clients = ctx.caller.server.clients();
+    text.field("client_query_buffer_limit_disconnections", clients.input_overflows.load(Relaxed));
+    text.field("client_output_buffer_limit_disconnections", clients.output_overflows.load(Relaxed));
+    for (name, reason) in [
+        ("auth", "auth"),
+        ("cmd", "command"),
+        ("key", "key"),
+        ("channel", "channel"),
+        ("db", "database"),
+    ] {
+        text.field(
+            &format!("acl_access_denied_{name}"),
+            ctx.caller.server.acl().log().total(reason),
+        );
+    }
     if ctx.caller.server.is_clustered() {
         text.field("follower_reads", ctx.caller.server.stats().follower_reads());
     }
@@ -395,6 +440,11 @@ fn cluster(text: &mut Text, ctx: &mut Context<'_, '_>) {
 
 /// Databases that are not empty.
 fn keyspace(text: &mut Text, ctx: &mut Context<'_, '_>) {
+    // Only a leader keeps track of them.
+    let hashes = ctx.caller.server.serves().then(|| {
+        ctx.access.without_dependency(|access| ctx.field_expiry.count_hashes(access, ctx.shards))
+    });
+    let hashes = hashes.unwrap_or_default();
     for db in 0..ctx.caller.server.databases() {
         // Statistics do not wait for the log, so that they are available while it is stuck.
         let keys = ctx.access.without_dependency(|access| access.len(db));
@@ -402,7 +452,11 @@ fn keyspace(text: &mut Text, ctx: &mut Context<'_, '_>) {
             let (expires, ttl) = ctx
                 .access
                 .without_dependency(|access| (access.expires(db), access.mean_ttl_ms(db)));
-            text.line(format_args!("db{db}:keys={keys},expires={expires},avg_ttl={ttl}"));
+            let more = match ctx.limits.redis_version() {
+                RedisVersion::V7_0 => String::new(),
+                _ => format!(",subexpiry={}", hashes.get(&db).unwrap_or(&0)),
+            };
+            text.line(format_args!("db{db}:keys={keys},expires={expires},avg_ttl={ttl}{more}"));
         }
     }
 }

@@ -58,7 +58,7 @@ fn avg_ttl_is_that_of_the_keys_that_expire() {
     let input = b"SET a 1 EX 100\r\nSET b 1 EX 300\r\nSET c 1\r\nINFO keyspace\r\n";
     fixture.server.execute_at(&mut fixture.session, input, &mut out, true, NOW_MS * 1000);
     let text = String::from_utf8_lossy(&out);
-    assert!(text.contains("db0:keys=3,expires=2,avg_ttl=200000\r\n"), "{text}");
+    assert!(text.contains("db0:keys=3,expires=2,avg_ttl=200000,subexpiry=0\r\n"), "{text}");
 }
 
 #[test]
@@ -92,4 +92,52 @@ fn the_reported_version_is_a_setting() {
     fixture.run("XGROUP CREATE s g 0 MKSTREAM");
     let info = fixture.run("XINFO STREAM s FULL");
     assert!(info.contains("idmp-duration\r\n:100") && info.contains("nacked-count\r\n:0"));
+}
+
+#[test]
+fn expiring_and_expired_hash_fields_are_counted() {
+    const NOW_MS: u64 = 1_000_000_001_000;
+    let mut fixture = Fixture::asynchronous_at(NOW_MS);
+    for (after_ms, command, hashes, expired) in [
+        (0, "SET other 1", 0, 0),
+        (0, "HSETEX a PX 10 FIELDS 2 f v g v", 1, 0),
+        (0, "HSETEX a PX 20 FIELDS 3 h v i v j v", 1, 0),
+        (0, "HSETEX b PX 10 FIELDS 1 f v", 2, 0),
+        (0, "HPERSIST b FIELDS 1 f", 1, 0),
+        (0, "HSETEX c PX 10 FIELDS 1 f v", 2, 0),
+        (0, "DEL c", 1, 0),
+        (11, "PING", 1, 2),
+        (21, "PING", 0, 5),
+        (21, "CONFIG RESETSTAT", 0, 0),
+    ] {
+        let mut out = Vec::new();
+        let input = format!("{command}\r\nINFO stats keyspace\r\n");
+        let now_us = (NOW_MS + after_ms) * 1000;
+        fixture.server.execute_at(&mut fixture.session, input.as_bytes(), &mut out, true, now_us);
+        let text = String::from_utf8_lossy(&out);
+        assert!(text.contains(&format!("subexpiry={hashes}\r")), "{command}: {text}");
+        assert!(text.contains(&format!("expired_subkeys:{expired}\r")), "{command}: {text}");
+    }
+}
+
+#[test]
+fn clients_are_counted_by_what_they_do_until_they_leave() {
+    let mut fixture = Fixture::new();
+    for (commands, name, connected, afterwards) in [
+        ("SUBSCRIBE a b", "pubsub_clients", 1, 0),
+        ("WATCH a b", "watching_clients", 1, 0),
+        ("WATCH a b\r\nUNWATCH", "watching_clients", 0, 0),
+        ("WATCH a b a", "total_watched_keys", 2, 0),
+        ("BLPOP a b 0", "total_blocking_keys", 2, 0),
+        ("BLPOP a b 0", "clients_in_timeout_table", 0, 0),
+        ("BLPOP a b 1000", "clients_in_timeout_table", 1, 0),
+        ("AUTH nobody wrong\r\nACL LOG RESET", "acl_access_denied_auth", 1, 1),
+    ] {
+        let mut other = fixture.server.connect(crate::testing::local_peer(7)).expect("accepted");
+        let input = format!("{commands}\r\n");
+        fixture.server.execute(&mut other, input.as_bytes(), &mut Vec::new(), true);
+        assert_eq!(number(&mut fixture, name), connected, "{commands}");
+        drop(other);
+        assert_eq!(number(&mut fixture, name), afterwards, "{commands}");
+    }
 }

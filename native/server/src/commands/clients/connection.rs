@@ -1,5 +1,6 @@
 //! Commands about the connection itself: AUTH, HELLO, PING, ECHO, QUIT, RESET.
 
+use ferric_commands::RedisVersion;
 use ferric_commands::families::as_c_string;
 use ferric_resp::Protocol;
 use ferric_values::numbers::parse_i64;
@@ -120,23 +121,33 @@ fn parse_protocol(version: &[u8]) -> Result<Protocol, Fault> {
     }
 }
 
-/// Applies HELLO's options in order. Those before an invalid one stay in effect.
+/// Applies the last AUTH and then the last SETNAME of HELLO, if all options are valid. Redis 7.0
+/// applies each one at once.
 fn apply_options(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let mut rest = args.get(2..).unwrap_or_default();
+    let mut login = None;
+    let mut new_name = None;
     while let Some((option, after)) = rest.split_first() {
         rest = match *after {
             [user, password, ..] if is_option(option, "auth") => {
-                authenticate(ctx, args[0], Some(user), password)?;
+                login = Some((user, password));
                 &after[2..]
             }
             [name, ..] if is_option(option, "setname") => {
                 check_name(name)?;
-                let name = String::from_utf8_lossy(name).into_owned();
-                ctx.caller.session.identify(|identity| identity.name = name);
+                new_name = Some(String::from_utf8_lossy(name).into_owned());
                 &after[1..]
             }
             _ => return Err(syntax_error(option)),
         };
+        if rest.is_empty() || ctx.limits.redis_version() == RedisVersion::V7_0 {
+            if let Some((user, password)) = login.take() {
+                authenticate(ctx, args[0], Some(user), password)?;
+            }
+            if let Some(name) = new_name.take() {
+                ctx.caller.session.identify(|identity| identity.name = name);
+            }
+        }
     }
     Ok(())
 }

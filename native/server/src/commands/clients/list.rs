@@ -53,7 +53,7 @@ fn write_list(ctx: &mut Context<'_, '_>, clients: &[Arc<Client>], args: Args<'_>
     let mut text = String::new();
     for client in clients {
         let running = if client.id == own { args } else { &[] };
-        client.describe(&mut text, steady_ms(), running);
+        client.describe(&mut text, steady_ms(), running, ctx.limits.redis_version());
         text.push('\n');
     }
     ctx.reply.verbatim("txt", text.as_bytes());

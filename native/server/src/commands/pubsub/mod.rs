@@ -5,6 +5,7 @@ pub(crate) mod subscribe;
 #[cfg(test)]
 mod tests;
 
+use ferric_commands::RedisVersion;
 use ferric_commands::notifications::Post;
 
 use crate::base::clock::steady_ms;
@@ -33,8 +34,11 @@ fn publish(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let (hold, limit) = (server.hold_until(position), server.config().output_limits().pubsub());
         let receivers = registry.publish_after(post, hold, limit, steady_ms);
         ctx.caller.session.running.has_held_messages = hold.is_some() && receivers > 0;
-        // Redis delivers the message to the publishing client ahead of the reply.
-        if receivers > 0 && ctx.caller.session.reply_mode == ReplyMode::On {
+        // Redis 7.0 delivers the message to the publishing client ahead of the reply.
+        if receivers > 0
+            && ctx.caller.session.reply_mode == ReplyMode::On
+            && ctx.limits.redis_version() == RedisVersion::V7_0
+        {
             take_all_mail(ctx);
         }
         receivers

@@ -8,6 +8,8 @@
 #[cfg(test)]
 mod tests;
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use ferric_commands::stored::MAX_KEYS;
 use ferric_commands::table::{CommandEntry, Runs, Trait, keys_of};
 
@@ -63,6 +65,8 @@ fn watch(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         // Watch before reading, so that no change is missed.
         ctx.caller.session.watch(&ctx.caller.server.node.watches).add(db, name);
     }
+    let watched = ctx.caller.session.watching().map_or(0, |watch| watch.keys().len());
+    ctx.caller.session.client().watched_keys.store(watched, Relaxed);
     for name in &args[1..] {
         let key = ctx.key(name);
         // Taking the lock waits for any writer that has not seen the new watch.

@@ -268,3 +268,11 @@ fn a_transaction_over_the_reply_limit_is_rolled_back() {
     all(&mut fixture, &["MULTI", "INCR n", "GET big"]);
     assert!(fixture.run("EXEC").starts_with("*2\r\n:1\r\n"));
 }
+
+#[test]
+fn a_transaction_that_sleeps_twice_ends() {
+    let mut fixture = Fixture::asynchronous();
+    fixture.feed(b"MULTI\r\nDEBUG SLEEP 0\r\nINCR n\r\nDEBUG SLEEP 0\r\nEXEC\r\n");
+    let replies: Vec<u8> = (0..5).flat_map(|_| fixture.feed(b"").0).collect();
+    assert_eq!(replies, b"*3\r\n+OK\r\n:1\r\n+OK\r\n");
+}

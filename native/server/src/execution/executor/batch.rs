@@ -240,6 +240,9 @@ impl<'c> Batch<'c> {
                 return Ran::Stopped(Next::Waiting);
             }
             Step::Error(error) => {
+                if error == ferric_resp::ProtocolError::QueryTooLong {
+                    self.session.client().note_input_overflow();
+                }
                 error.write_reply(&mut self.reply);
                 self.server.stats().error(b"ERR");
                 return Ran::Control(Control::Close);

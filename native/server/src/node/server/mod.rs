@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
+use ferric_commands::consumer_polls::ConsumerPolls;
 use ferric_commands::field_expiry::FieldExpiry;
 use ferric_engine::{Engine, OpenError};
 use ferric_runtime::random::{HashKeys, random_u64};
@@ -74,6 +75,7 @@ pub(crate) struct Node {
     pub(crate) mesh: Arc<Mesh>,
     pub(crate) watches: Arc<Watches>,
     pub(crate) blocked: Arc<Blocked>,
+    pub(crate) consumer_polls: ConsumerPolls,
     acl: Arc<Acl>,
     disabled: Option<CommandSet>,
     stats: Stats,
@@ -128,6 +130,7 @@ impl Node {
             disabled,
             watches,
             blocked,
+            consumer_polls: ConsumerPolls::default(),
             stats: Stats::new(),
             uncommitted: Arc::default(),
             settings,

@@ -27,6 +27,9 @@ const SLOW_ATTEMPT: Duration = Duration::from_millis(250);
 pub(crate) struct Running {
     /// When the command put its connection to sleep.
     asleep: Option<Instant>,
+    /// How many nested commands have slept, and how many of them this run has passed.
+    sleeps: u32,
+    passed_sleeps: u32,
     /// How often the command has stopped for keys on disk.
     cold: u32,
     /// The time of the running script's first run, as Unix time in microseconds.
@@ -138,6 +141,15 @@ impl Session {
         };
         self.running.slept += time::since(since);
         true
+    }
+
+    /// [`Session::toggle_pause`] for a command that a transaction or script may have several times.
+    /// Each sleep restarts it, and the earlier ones must not be repeated then.
+    pub(crate) fn has_slept(&mut self) -> bool {
+        let has_slept = self.running.passed_sleeps < self.running.sleeps || self.toggle_pause();
+        self.running.passed_sleeps = if has_slept { self.running.passed_sleeps + 1 } else { 0 };
+        self.running.sleeps = self.running.sleeps.max(self.running.passed_sleeps);
+        has_slept
     }
 
     /// Whether the running command has been sleeping.

@@ -105,6 +105,7 @@ impl Session {
     /// Unwatches all keys.
     pub(crate) fn unwatch(&mut self) {
         self.watch = None;
+        self.client.watched_keys.store(0, Relaxed);
         self.forward.unwatch();
     }
 

@@ -1,6 +1,6 @@
 //! Recent denials, for ACL LOG.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -66,6 +66,8 @@ struct Entries {
     /// Newest first.
     latest: VecDeque<Entry>,
     next_id: u64,
+    /// The number of denials by reason.
+    totals: BTreeMap<&'static str, u64>,
 }
 
 impl Default for Log {
@@ -80,6 +82,7 @@ impl Log {
         denial.object.truncate(MAX_NAME_BYTES);
         denial.user.truncate(MAX_NAME_BYTES);
         let mut entries = self.entries.lock();
+        *entries.totals.entry(denial.reason).or_default() += 1;
         let known = entries
             .latest
             .iter()
@@ -99,6 +102,11 @@ impl Log {
     /// The newest `count` entries.
     pub(crate) fn latest(&self, count: usize) -> Vec<Entry> {
         self.entries.lock().latest.iter().take(count).cloned().collect()
+    }
+
+    /// The number of denials for this reason since the start, including those no longer listed.
+    pub(crate) fn total(&self, reason: &str) -> u64 {
+        self.entries.lock().totals.get(reason).copied().unwrap_or(0)
     }
 
     /// Removes all entries.

@@ -441,7 +441,7 @@ impl Acl {
         }
         let time_ms = wall_clock_us() / 1000;
         let mut line = String::new();
-        client.describe(&mut line, steady_ms(), &[]);
+        client.describe(&mut line, steady_ms(), &[], RedisVersion::V7_0);
         let (object, user) = (object.to_vec(), user.to_vec());
         let context = origin.name();
         self.log.add(Denial { reason, context, object, user, client: line, time_ms });

@@ -200,6 +200,15 @@ impl State {
 /// The clients blocked on one key, ordered by ticket.
 type Queue = BTreeMap<Ticket, Arc<Waiter>>;
 
+/// Counts for INFO.
+pub(crate) struct Statistics {
+    /// The keys that clients wait for, and those of them on which a consumer waits.
+    pub(crate) keys: usize,
+    pub(crate) keys_of_groups: usize,
+    /// The clients whose wait has a timeout.
+    pub(crate) with_timeout: usize,
+}
+
 /// The registry of blocked clients.
 #[derive(Default)]
 pub(crate) struct Blocked {
@@ -222,6 +231,20 @@ impl Blocked {
     /// Number of blocked clients.
     pub(crate) fn len(&self) -> usize {
         self.active.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn statistics(&self) -> Statistics {
+        let registered = self.registered.lock();
+        let queues = || registered.by_key.values().flat_map(HashMap::values);
+        Statistics {
+            keys: queues().count(),
+            keys_of_groups: queues().filter(|queue| queue.values().any(|it| it.of_group)).count(),
+            with_timeout: registered
+                .by_client
+                .values()
+                .filter(|it| it.deadline_ms.is_some())
+                .count(),
+        }
     }
 
     /// Whether a client waits for this key.

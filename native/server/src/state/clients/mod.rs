@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU16, AtomicU64, AtomicUsize};
 
 use arc_swap::ArcSwap;
-use ferric_commands::{Args, table};
+use ferric_commands::{Args, RedisVersion, table};
 use ferric_engine::account::{Charge, Purpose};
 use ferric_runtime::sync::Mutex;
 
@@ -97,7 +97,11 @@ pub struct Client {
     /// Bytes of input that the transport has read ahead.
     pub(crate) queued: AtomicUsize,
     pub(crate) killed: AtomicBool,
-    overflowed: AtomicBool,
+    /// The client is disconnected for the size of its output, or of its input.
+    pub(crate) overflowed: AtomicBool,
+    input_overflowed: AtomicBool,
+    /// Number of keys that it watches on this node.
+    pub(crate) watched_keys: AtomicUsize,
     /// See [`Client::abandon`].
     abandoned: AtomicBool,
     /// See [`Client::note_draining`].
@@ -170,6 +174,8 @@ impl Client {
             queued: AtomicUsize::new(0),
             killed: AtomicBool::new(false),
             overflowed: AtomicBool::new(false),
+            input_overflowed: AtomicBool::new(false),
+            watched_keys: AtomicUsize::new(0),
             abandoned: AtomicBool::new(false),
             draining: AtomicBool::new(false),
             forwarding: AtomicU8::new(0),
@@ -247,6 +253,11 @@ impl Client {
             self.log_disconnect("its pending output exceeds client-output-buffer-limit");
         }
         self.mailbox.notify(MailEvent::Overflow);
+    }
+
+    /// Records that the client is disconnected for exceeding `client-query-buffer-limit`.
+    pub fn note_input_overflow(&self) {
+        self.input_overflowed.store(true, Relaxed);
     }
 
     /// Logs why the server disconnects the client.
@@ -371,12 +382,18 @@ impl Client {
         flags
     }
 
-    /// One line of CLIENT LIST, without its line end: the fields of Redis 7.2 in their order.
+    /// One line of CLIENT LIST, without its line end: the fields of Redis 7.4 in their order.
     ///
     /// The transport owns the socket and the replies, so `fd` is -1 and the reply buffers are
     /// reported as empty. Pending output consists of a subscriber's messages and a large reply.
     /// `running` is the client's current command, or empty.
-    pub fn describe(&self, line: &mut String, now_ms: u64, running: Args<'_>) {
+    pub fn describe(
+        &self,
+        line: &mut String,
+        now_ms: u64,
+        running: Args<'_>,
+        version: RedisVersion,
+    ) {
         let arguments: usize = running.iter().map(|arg| arg.len()).sum();
         let identity = self.identity.lock().clone();
         let seconds = |since: u64| now_ms.saturating_sub(since) / 1000;
@@ -388,12 +405,18 @@ impl Client {
             0 => "NULL",
             index => &table::entries()[index - 1].full_name,
         };
+        // Older clients refuse fields that they do not know.
+        let watch = match version {
+            RedisVersion::V7_0 => String::new(),
+            _ => format!(" watch={}", self.watched_keys.load(Relaxed)),
+        };
         // Writing to a String cannot fail.
         let _ = write!(
             line,
             "id={} addr={} laddr={} fd=-1 name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} \
-             multi={} qbuf={} qbuf-free={} argv-mem={} multi-mem={} rbs=0 rbp=0 obl=0 oll={} omem={} \
-             tot-mem={} events=r cmd={} user={} redir={} resp={} lib-name={} lib-ver={}",
+             multi={}{watch} qbuf={} qbuf-free={} argv-mem={} multi-mem={} rbs=0 rbp=0 obl=0 \
+             oll={} omem={} tot-mem={} events=r cmd={} user={} redir={} resp={} \
+             lib-name={} lib-ver={}",
             self.id,
             self.address(),
             self.local(),
@@ -479,6 +502,9 @@ pub struct Clients {
     last_id: AtomicU64,
     /// Bytes by which buffers have grown since `maxmemory-clients` was last checked.
     pub(crate) growth: AtomicUsize,
+    /// Clients that have been disconnected for the size of their input, and of their output.
+    pub(crate) input_overflows: AtomicU64,
+    pub(crate) output_overflows: AtomicU64,
 }
 
 #[derive(Default)]
@@ -510,10 +536,18 @@ impl Clients {
     /// Unregisters a client.
     pub(crate) fn remove(&self, id: u64) {
         let mut registered = self.registered.lock();
-        let removed = registered.by_id.remove(&id);
-        if removed.is_some_and(|client| client.peer.transport != Transport::Embedded) {
+        let Some(client) = registered.by_id.remove(&id) else { return };
+        self.input_overflows.fetch_add(client.input_overflowed.load(Relaxed).into(), Relaxed);
+        self.output_overflows.fetch_add(client.overflowed.load(Relaxed).into(), Relaxed);
+        if client.peer.transport != Transport::Embedded {
             registered.sockets -= 1;
         }
+    }
+
+    /// Resets the counts of disconnections (CONFIG RESETSTAT).
+    pub(crate) fn reset_statistics(&self) {
+        self.input_overflows.store(0, Relaxed);
+        self.output_overflows.store(0, Relaxed);
     }
 
     /// Number of connected sockets.

@@ -107,6 +107,12 @@ impl Pause {
         state.held.is_some()
     }
 
+    /// The scope of the pause, and its remaining milliseconds.
+    pub(crate) fn remaining(&self, now_ms: u64) -> Option<(Scope, u64)> {
+        let (scope, until_ms) = self.state.lock().held?;
+        (until_ms > now_ms).then(|| (scope, until_ms - now_ms))
+    }
+
     /// Ends the pause.
     pub(crate) fn end(&self) {
         let mut state = self.state.lock();

@@ -26,6 +26,8 @@ pub(super) struct ScriptCache {
     unloaded: usize,
     /// Memory of all scripts, in bytes.
     bytes: usize,
+    /// The number of scripts that have been evicted.
+    pub(super) evicted: u64,
 }
 
 impl ScriptCache {
@@ -94,6 +96,7 @@ impl ScriptCache {
             script.forgotten.store(true, Relaxed);
             self.bytes -= script.bytes();
             self.unloaded -= 1;
+            self.evicted += 1;
             return;
         }
     }

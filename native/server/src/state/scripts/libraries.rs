@@ -91,6 +91,11 @@ impl Libraries {
         self.by_name.values()
     }
 
+    /// The size of the libraries' texts, in bytes.
+    pub(crate) fn text_bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// The number of functions in all libraries.
     pub(crate) fn function_count(&self) -> usize {
         self.functions.len()

@@ -176,9 +176,17 @@ impl Scripts {
 
     /// Clears the script cache on this node only.
     pub(crate) fn flush_here(&self) {
-        let old = std::mem::take(&mut *self.known.write());
+        let mut known = self.known.write();
+        let old = std::mem::take(&mut *known);
+        known.evicted = old.evicted;
+        drop(known);
         drop(old);
         self.pool.flush();
+    }
+
+    /// The number of scripts that have been evicted since the start.
+    pub(crate) fn evicted(&self) -> u64 {
+        self.known.read().evicted
     }
 
     /// Kills the script that has been running longest.

@@ -208,6 +208,10 @@ pub struct ExternalCounters {
     pub evicted: u64,
     /// Large values that have been freed in the background.
     pub freed: u64,
+    /// Hash fields that have expired.
+    pub expired_fields: u64,
+    /// Scripts that have left the cache to make room.
+    pub evicted_scripts: u64,
 }
 
 /// All counters of a server.
@@ -259,6 +263,8 @@ impl Stats {
             expired: now.expired.saturating_sub(before.expired),
             evicted: now.evicted.saturating_sub(before.evicted),
             freed: now.freed.saturating_sub(before.freed),
+            expired_fields: now.expired_fields.saturating_sub(before.expired_fields),
+            evicted_scripts: now.evicted_scripts.saturating_sub(before.evicted_scripts),
         }
     }
 

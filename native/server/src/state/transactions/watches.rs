@@ -145,6 +145,11 @@ impl Watches {
         mark(self.databases.lock().values().flat_map(HashMap::values).flatten());
     }
 
+    /// The number of different keys that are watched.
+    pub(crate) fn key_count(&self) -> usize {
+        self.databases.lock().values().map(HashMap::len).sum()
+    }
+
     /// Whether any key is watched.
     #[inline]
     pub(crate) fn are_any(&self) -> bool {
