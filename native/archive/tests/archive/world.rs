@@ -96,7 +96,7 @@ pub fn is_clean(restored: &Restored) -> bool {
 pub fn options(io: &SimIo, clock: &Arc<ManualClock>) -> Options {
     let mut options = Options::new("/store", Arc::new(io.clone()));
     (options.segment_size, options.spaces, options.clock) = (SEGMENT, 1, Arc::clone(clock) as _);
-    (options.maintenance, options.spare_segments) = (false, false);
+    (options.maintenance, options.writes_zeros) = (false, false);
     options.scrub_interval = std::time::Duration::ZERO;
     options
 }

@@ -25,7 +25,7 @@ fn dynamic(io: &SimIo) -> Arc<dyn Io> {
 
 fn open(io: &SimIo, dir: &str) -> Arc<Engine> {
     let mut options = Options::new(dir, dynamic(io));
-    (options.segment_size, options.spare_segments, options.maintenance) = (2 * MIB, false, false);
+    (options.segment_size, options.writes_zeros, options.maintenance) = (2 * MIB, false, false);
     Engine::open(options).expect("the store opens")
 }
 

@@ -112,7 +112,7 @@ fn documents_that_compete_with_other_keys_are_loaded_again_at_most_once() {
 #[test]
 fn loading_a_collection_takes_little_more_than_its_size() {
     let _alone = meter::alone();
-    let mut store = Store::with(|options| options.spare_segments = false);
+    let mut store = Store::with(|options| options.writes_zeros = false);
     // A 16 MB hash, first as deltas and then as a base.
     store.fill("HSET", "key", 16_000, 1_000);
     for is_compacted in [false, true] {

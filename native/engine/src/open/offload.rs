@@ -59,7 +59,7 @@ pub fn offload(
 ) -> Result<u64, String> {
     options.replication = Some(Arc::new(Archived));
     options.clock = Arc::new(BeforeExpiry(options.clock));
-    (options.maintenance, options.spare_segments) = (true, false);
+    (options.maintenance, options.writes_zeros) = (true, false);
     (options.merge_rate, options.scrub_interval) = (0, Duration::ZERO);
     let engine = Engine::open(options).map_err(|error| error.to_string())?;
     engine.commit(u64::MAX);

@@ -48,7 +48,7 @@ pub struct Options {
     /// How often the scrub begins to verify all files; zero for only on request.
     pub scrub_interval: Duration,
     /// Whether zeros are written ahead of small frames, which makes their syncs faster.
-    pub spare_segments: bool,
+    pub writes_zeros: bool,
     /// Whether segments are sealed and checkpoints taken in the background. Else only when asked
     /// for by [`crate::Engine::checkpoint`], and when the store is closed.
     pub maintenance: bool,
@@ -131,7 +131,7 @@ impl Options {
             compression: Compression::default(),
             merge_rate: 128 << 20,
             scrub_interval: Duration::from_secs(86_400),
-            spare_segments: true,
+            writes_zeros: true,
             maintenance: true,
             checkpoint_bytes: 64 << 20,
             checkpoint_interval: Duration::from_secs(300),

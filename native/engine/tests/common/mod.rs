@@ -64,7 +64,7 @@ pub fn options(io: Arc<dyn Io>) -> Options {
 /// or at close. A test's I/O calls then have the same numbers in every run.
 pub fn quiet(io: Arc<dyn Io>) -> Options {
     let mut options = options(io);
-    options.spare_segments = false;
+    options.writes_zeros = false;
     options.maintenance = false;
     options
 }

@@ -63,7 +63,7 @@ impl Node {
             clock: self.clock.clone(),
             codec: Arc::new(Lists),
             max_memory: 1 << 20,
-            spare_segments: false,
+            writes_zeros: false,
             ..options(Arc::new(self.io.clone()))
         }
     }

@@ -281,7 +281,7 @@ fn files_stay_open_for_an_eighth_of_the_descriptors_at_most() {
 fn a_large_value_does_not_widen_a_segment_whose_file_is_being_created() {
     let _simulation = simulated();
     let io = SimIo::new();
-    let engine = Engine::open(Options { spare_segments: false, ..options(Arc::new(io.clone())) });
+    let engine = Engine::open(Options { writes_zeros: false, ..options(Arc::new(io.clone())) });
     let engine = engine.expect("open");
     put(&engine, b"garbage", &value(1, 200_000)).expect("put");
     assert!(wait(&engine, engine.written()));

@@ -238,7 +238,7 @@ fn slow_zeros_and_changes_of_segment_lose_no_overlapping_frame() {
         let count = AtomicU64::new(0);
         let next = move || count.fetch_add(1, Ordering::Relaxed);
         io.set_latency(Arc::new(move |_| LATENCY * if next() % 13 == 0 { 20 } else { 1 }));
-        let mut options = Options { spare_segments: true, ..options(&io) };
+        let mut options = Options { writes_zeros: true, ..options(&io) };
         options.tuning.fill_bytes = 2 * BLOCK;
         let engine = Engine::open(options.clone()).expect("open");
         for key in 0..=255 {

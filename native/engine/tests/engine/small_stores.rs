@@ -70,7 +70,7 @@ fn a_power_cut_while_the_file_grows_loses_no_acknowledged_write() {
     let _simulation = simulated();
     for step in 0..6 {
         let io = SimIo::new();
-        let quiet = Options { maintenance: false, spare_segments: false, ..large_segments(&io) };
+        let quiet = Options { maintenance: false, writes_zeros: false, ..large_segments(&io) };
         let engine = Engine::open(quiet).expect("open");
         fill(&engine, 0..7);
         assert_eq!(first_segment_len(&io), 4 * MIB);

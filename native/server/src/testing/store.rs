@@ -36,7 +36,7 @@ impl DerefMut for Store {
 /// Small segments, which are compacted only on request.
 pub(crate) fn manual(options: &mut Options) {
     (options.segment_size, options.merge_rate) = (SEGMENT as u64, 0);
-    (options.maintenance, options.spare_segments) = (false, false);
+    (options.maintenance, options.writes_zeros) = (false, false);
 }
 
 pub(crate) fn open(disk: SimIo) -> Store {

@@ -84,7 +84,7 @@ fn engine_options(machine: &Machine, settings: Settings) -> Options {
         compression: settings.compression,
         merge_rate: 0,
         scrub_interval: Duration::from_secs(if settings.has_maintenance { 3600 } else { 0 }),
-        spare_segments: settings.writes_zeros,
+        writes_zeros: settings.writes_zeros,
         maintenance: settings.has_maintenance,
         checkpoint_bytes: settings.checkpoint_bytes,
         checkpoint_interval: settings.checkpoint_interval,

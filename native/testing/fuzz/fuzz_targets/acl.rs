@@ -19,7 +19,7 @@ use libfuzzer_sys::fuzz_target;
 /// A server on a simulated disk, and a client.
 fn server() -> (Server, Session) {
     let mut options = Options::new("store", Arc::new(SimIo::new()));
-    (options.segment_size, options.spare_segments) = (1 << 22, false);
+    (options.segment_size, options.writes_zeros) = (1 << 22, false);
     let server = Server::open(options, ServerOptions::default()).expect("a new store");
     let (address, local) = ("127.0.0.1:1".to_owned(), "127.0.0.1:2".to_owned());
     let peer = Peer { address, local, transport: Transport::Tcp, loopback: true };

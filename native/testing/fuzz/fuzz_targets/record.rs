@@ -23,7 +23,7 @@ const KINDS_WITH_VALUE: [u8; 4] = [1, 3, 4, 6];
 fn options(io: &SimIo) -> Options {
     let mut options = Options::new("/store", Arc::new(io.clone()));
     (options.spaces, options.shards, options.segment_size) = (2, 2, 1 << SHIFT);
-    options.spare_segments = false;
+    options.writes_zeros = false;
     options.route = |key, shards| key.len() as u16 % shards;
     options
 }

@@ -16,7 +16,7 @@ const BLOCK: usize = 4096;
 fn options(io: &SimIo) -> Options {
     let mut options = Options::new("/store", Arc::new(io.clone()));
     (options.spaces, options.segment_size) = (1, 64 << 10);
-    options.spare_segments = false;
+    options.writes_zeros = false;
     options
 }
 

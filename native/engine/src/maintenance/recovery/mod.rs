@@ -135,7 +135,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     }
     let files = Arc::new(files);
     // Zeros speed up syncs, for which no client waits in async mode.
-    let writes_zeros = options.spare_segments && options.durability == Durability::Quorum;
+    let writes_zeros = options.writes_zeros && options.durability == Durability::Quorum;
     let mut committer = Committer {
         writer: Writer::new(Arc::clone(&log), Arc::clone(&files), writes_zeros),
         reported: 0,

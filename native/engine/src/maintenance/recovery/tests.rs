@@ -23,7 +23,7 @@ const DIR: &str = "/store";
 fn options(io: &SimIo) -> Options {
     let mut options = Options::new(DIR, Arc::new(io.clone()));
     (options.segment_size, options.spaces) = (1 << SHIFT, 1);
-    (options.spare_segments, options.maintenance) = (false, false);
+    (options.writes_zeros, options.maintenance) = (false, false);
     options
 }
 

@@ -60,7 +60,7 @@ impl ReadOnlyStore {
         let manifest = options.dir.join(MANIFEST_FILE);
         options.io.open(&manifest, OpenMode::Read).map_err(OpenError::io("open", &manifest))?;
         options.io = Arc::new(io::ReadOnlyIo(options.io));
-        (options.is_read_only, options.spare_segments) = (true, false);
+        (options.is_read_only, options.writes_zeros) = (true, false);
         let budget = options.max_memory;
         let store = ReadOnlyStore { engine: Engine::open(options)? };
         store.engine.set_max_memory(budget.saturating_add(store.engine.stats().index_bytes));

@@ -88,7 +88,7 @@ impl Store {
         let mut options = Options::new("/store", Arc::new(disk.clone()));
         (options.shards, options.spaces, options.route) = (2, SPACES, route);
         (options.segment_size, options.max_memory) = (1 << SHIFT, max_memory);
-        (options.spare_segments, options.maintenance) = (false, false);
+        (options.writes_zeros, options.maintenance) = (false, false);
         options.clock = Arc::clone(clock) as _;
         options.codec = Arc::new(Lists);
         Engine::open(options).expect("an intact store")

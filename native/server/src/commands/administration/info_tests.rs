@@ -63,7 +63,7 @@ fn avg_ttl_is_that_of_the_keys_that_expire() {
 
 #[test]
 fn background_saves_and_rewrites_report_their_outcome() {
-    let mut fixture = Fixture::with(Default::default(), |engine| engine.spare_segments = false);
+    let mut fixture = Fixture::with(Default::default(), |engine| engine.writes_zeros = false);
     fixture.run("SET key value");
     assert_eq!(field(&mut fixture, "rdb_last_bgsave_time_sec"), "-1");
     let stopped = fixture.stop_disk();

@@ -161,7 +161,7 @@ fn begin(io: &dyn Io, dir: &Path) -> std::io::Result<Box<dyn LockGuard>> {
 /// Opens the store, to verify it and to make the first start fast.
 fn finish(mut options: Options, restored: Restored) -> Outcome<Summary> {
     let (io, dir) = (&Arc::clone(&options.io), options.dir.clone());
-    (options.maintenance, options.spare_segments) = (false, false);
+    (options.maintenance, options.writes_zeros) = (false, false);
     // A timeline linked to the archived one begins with the frames written here.
     (options.scrub_interval, options.replayable) = (Duration::ZERO, true);
     let engine = Engine::open(options)?;
@@ -199,7 +199,7 @@ fn finish(mut options: Options, restored: Restored) -> Outcome<Summary> {
 pub fn replace_group_record(summary: &Summary, options: Options, record: &Record) -> Outcome<()> {
     let (io, dir) = (Arc::clone(&options.io), &summary.dir);
     let mut options = crate::node::opening::for_values(options, summary.restored.spaces);
-    (options.maintenance, options.spare_segments) = (false, false);
+    (options.maintenance, options.writes_zeros) = (false, false);
     (options.scrub_interval, options.replayable) = (Duration::ZERO, true);
     let engine = Engine::open(Options { shards: summary.restored.shards, ..options })?;
     stored::read(&engine)?;

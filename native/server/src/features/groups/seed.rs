@@ -123,7 +123,7 @@ pub(crate) fn create_store(mut options: Options, contents: &[u8]) -> Result<Reco
     let mut input = Reader(contents);
     let head = input.number().zip(input.bytes().and_then(Record::decode));
     let (databases, record) = head.ok_or("it runs another release than group 0")?;
-    (options.maintenance, options.spare_segments) = (false, false);
+    (options.maintenance, options.writes_zeros) = (false, false);
     let engine = Engine::open(for_values(options, databases)).map_err(|error| failed(&error))?;
     stored::write(&engine, &record)?;
     while let Some((name, value)) = input.bytes().zip(input.bytes()) {
