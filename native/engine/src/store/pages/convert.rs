@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 
 use super::worker::{MAX_ATTEMPTS, retrying};
 use super::{Draft, Due};
-use crate::format::error::WriteError;
+use crate::format::error::{ReadError, WriteError};
 use crate::keyspace::chains::{Chain, Journal};
 use crate::keyspace::paged::Conversion;
 use crate::store::access::{Keep, Key, Locked};
@@ -71,8 +71,7 @@ impl<'e> Converter<'e> {
             Reason::Memory => core.is_conversion_still_due(chain),
             Reason::Early => core.is_early_conversion_due(chain),
         };
-        let begun = retrying(core, MAX_ATTEMPTS, |access| {
-            let Some((mut locked, key)) = access.acquire_due(value)? else { return Ok(None) };
+        let begun = with_key(core, value, |mut locked, key| {
             // It may have been evicted while it was queued.
             locked.peek(&key)?;
             let Some(chain) = locked.chain_mut(&key)?.filter(|it| is_due(it)) else {
@@ -92,7 +91,9 @@ impl<'e> Converter<'e> {
             chain.set_journal(&journal);
             Ok(Some((chain.meta, snapshot, (bytes, chain.heap() as u64), journal)))
         })?;
-        let Some((meta, snapshot, (bytes, heap_bytes), journal)) = begun else { return Ok(None) };
+        let Some((meta, snapshot, (bytes, heap_bytes), journal)) = begun.flatten() else {
+            return Ok(None);
+        };
         let started = core.collections.codec().conversion(meta, snapshot).and_then(|conversion| {
             Some((Draft::new(core, &value.name, conversion.empty_root(), bytes).ok()?, conversion))
         });
@@ -170,8 +171,7 @@ impl<'e> Converter<'e> {
         // A transaction that waits for the journal may have the shard reserved.
         self.journal.release();
         let (core, value) = (self.core, self.value.clone());
-        retrying(core, MAX_ATTEMPTS, |access| {
-            let Some((mut locked, key)) = access.acquire_due(&value)? else { return Ok(()) };
+        with_key(core, &value, |mut locked, key| {
             if !self.is_current(&mut locked, &key)? {
                 return Ok(());
             }
@@ -186,6 +186,7 @@ impl<'e> Converter<'e> {
                 false => Ok(()),
             }
         })
+        .map(drop)
     }
 
     /// Whether the key still has the value that is being converted.
@@ -193,6 +194,28 @@ impl<'e> Converter<'e> {
         let journal = locked.chain_mut(key)?.and_then(|chain| chain.journal());
         Ok(journal.is_some_and(|journal| Arc::ptr_eq(&journal, &self.journal)))
     }
+}
+
+/// Runs a step with the value's key locked; `None` if the value is gone.
+///
+/// A transaction that reads from disk can keep the key for minutes, which is no reason to fail. It
+/// never waits for the conversion meanwhile, because no journal holds up writers at these steps.
+fn with_key<R>(
+    core: &Core,
+    value: &Due,
+    mut step: impl FnMut(Locked<'_, '_>, Key<'_>) -> Result<R, WriteError>,
+) -> Result<Option<R>, WriteError> {
+    retrying(core, MAX_ATTEMPTS, |access| {
+        while !core.is_closed() {
+            match access.acquire_due(value) {
+                Err(ReadError::Contended) => {}
+                found => return found?.map(|(locked, key)| step(locked, key)).transpose(),
+            }
+            // A pinned epoch would keep evicted memory from being freed.
+            access.unpinned(|| ());
+        }
+        Err(WriteError::Closed)
+    })
 }
 
 impl Drop for Converter<'_> {

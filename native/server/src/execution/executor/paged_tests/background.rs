@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use ferric_commands::slot::shard_of;
+use ferric_engine::Keep;
 use ferric_runtime::{sim, thread};
 
 use super::keyed::{ADDITIONS, add, member};
@@ -77,5 +79,26 @@ fn a_root_that_was_busy_until_the_store_closed_loads_with_few_reads() {
         assert_eq!(store.run(&format!("HGET k {}", member(0))), super::bulk(&DELTAS.to_string()));
         let calls = store.fixture.disk.calls() - before;
         assert!(calls < DELTAS, "{calls} calls of the disk");
+    });
+}
+
+#[test]
+fn a_conversion_waits_for_a_key_that_stays_reserved() {
+    sim::run(1, || {
+        let mut store = Store::new(0, u64::MAX);
+        add(&mut store, "HSET", "k", 0..1600);
+        store.run("CONFIG SET page-size 4000");
+        let engine = store.engine().clone();
+        let mut access = engine.enter(store.now_ms);
+        access.set_blocking(true);
+        let key = access.key(0, shard_of(b"k", store.fixture.server.shards()), b"k");
+        // As a transaction does while it reads from disk.
+        let hold = || thread::sleep(Duration::from_secs(20));
+        access.acquire(&key).expect("free").suspend(&[], Keep::Keys, hold).expect("in memory");
+        drop(access);
+        assert_eq!(store.stats().page_records, 0);
+        thread::sleep(Duration::from_secs(2));
+        assert!(store.run("INFO ferricstore").contains("failed_conversions:0\r\n"));
+        assert!(store.stats().page_records > 0);
     });
 }
