@@ -13,7 +13,14 @@ pub(crate) struct StopWords(BTreeSet<Vec<u8>>);
 
 impl StopWords {
     pub fn new<'w>(words: impl Iterator<Item = &'w [u8]>) -> StopWords {
-        StopWords(words.map(fold_word).collect())
+        let mut all: BTreeSet<Vec<u8>> = words.map(fold_word).collect();
+        // Documents have `aujourd’hui` as two words.
+        let divides = |it: char| !it.is_ascii() && Role::of(it) == Role::Separator;
+        let texts = all.iter().filter_map(|word| str::from_utf8(word).ok());
+        let parts = texts.flat_map(|text| text.split(divides)).filter(|part| !part.is_empty());
+        let parts: Vec<Vec<u8>> = parts.map(Vec::from).collect();
+        all.extend(parts);
+        StopWords(all)
     }
 
     pub fn english() -> StopWords {
@@ -123,6 +130,17 @@ pub(crate) fn fold(text: &[u8]) -> Vec<u8> {
         }
         _ => text.to_ascii_lowercase(),
     }
+}
+
+/// The other result of [`fold`] for a Greek text: its words end in `σ` if they were capitals, and
+/// in `ς` otherwise. Tags keep that difference, because FT.TAGVALS shows them.
+pub(crate) fn with_other_sigma(folded: &[u8]) -> Option<Vec<u8>> {
+    let text = str::from_utf8(folded).ok().filter(|text| !text.is_ascii())?;
+    let other = match text.contains('ς') {
+        true => text.replace('ς', "σ"),
+        false => text.replace('σ', "Σ").to_lowercase(),
+    };
+    (other != text).then(|| other.into_bytes())
 }
 
 /// Removes the name at the start of `text`, and returns it without escapes. It may be empty.

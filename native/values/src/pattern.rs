@@ -22,16 +22,23 @@ const MAX_STARS: usize = 1000;
 /// consumes exactly one character, so the earliest match of the elements between two stars is never
 /// worse than a later one, and only the last star needs backtracking.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    Matcher { fold_case: false }.matches(pattern, text)
+    Matcher { fold_case: false, is_utf8: false }.matches(pattern, text)
 }
 
 /// [`matches()`] ignoring ASCII case, except for escaped characters in a class.
 pub fn matches_ignoring_case(pattern: &[u8], text: &[u8]) -> bool {
-    Matcher { fold_case: true }.matches(pattern, text)
+    Matcher { fold_case: true, is_utf8: false }.matches(pattern, text)
+}
+
+/// [`matches()`] in which `?` is one character, if the text is UTF-8.
+pub fn matches_characters(pattern: &[u8], text: &[u8]) -> bool {
+    let is_utf8 = !text.is_ascii() && str::from_utf8(text).is_ok();
+    Matcher { fold_case: false, is_utf8 }.matches(pattern, text)
 }
 
 struct Matcher {
     fold_case: bool,
+    is_utf8: bool,
 }
 
 impl Matcher {
@@ -54,6 +61,10 @@ impl Matcher {
                 continue;
             }
             match self.element(&pattern[p..], text[t]) {
+                Some(_) if self.is_utf8 && pattern[p] == b'?' => {
+                    p += 1;
+                    t += 1 + text[t + 1..].iter().take_while(|&&byte| byte & 0xc0 == 0x80).count();
+                }
                 Some(length) => (p, t) = (p + length, t + 1),
                 None => match &mut retry {
                     Some((after, from)) => {

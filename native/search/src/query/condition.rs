@@ -11,7 +11,7 @@ use crate::error::{Result, excerpt, invalid};
 use crate::geo::{Point, unit_meters};
 use crate::schema::FieldType;
 use crate::shape::{Relation, Shape};
-use crate::words::{fold, is_word_byte};
+use crate::words::{fold, is_word_byte, with_other_sigma};
 
 /// Operands between the brackets of a radius, which has the most.
 const MAX_OPERANDS: usize = 4;
@@ -133,6 +133,9 @@ impl Parser<'_> {
             let is_empty = matches!(&pattern, Pattern::Exact(tag) if tag.is_empty());
             if is_empty && field.is_some_and(|field| !field.index_empty) {
                 return Err(empty_not_indexed());
+            }
+            if let (Pattern::Exact(tag), false) = (&pattern, keeps_case) {
+                patterns.extend(with_other_sigma(tag).map(Pattern::Exact));
             }
             patterns.push(pattern);
             if !self.scanner.accept("|") {

@@ -38,6 +38,12 @@ impl Parser<'_> {
             let is_in_row = !ends_row || previous_end == Some(span.start);
             let written = &text[span.clone()];
             let pattern = match form {
+                // No pattern would find the `it` of `it’s`, which is not indexed.
+                Form::Affixed { .. } | Form::Fuzzy { .. }
+                    if next_start.is_some() && self.is_stop_word(&folded) =>
+                {
+                    Pattern::Exact(folded)
+                }
                 Form::Affixed { star_before, star_after } => Pattern::affixed(
                     star_before && previous_end.is_none(),
                     folded,

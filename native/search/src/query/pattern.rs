@@ -67,7 +67,7 @@ impl Pattern {
             Pattern::Prefix(prefix) => text.starts_with(prefix),
             Pattern::Suffix(suffix) => text.ends_with(suffix),
             Pattern::Infix(finder) => finder.find(text).is_some(),
-            Pattern::Wildcard(glob) => pattern::matches(glob, text),
+            Pattern::Wildcard(glob) => pattern::matches_characters(glob, text),
             Pattern::Fuzzy(word, edits) => is_within_edits(word, text, *edits),
         }
     }

@@ -65,7 +65,9 @@ impl<'a> Parser<'a> {
         if has_star && written.is_ascii() {
             let is_literal = parameter.is_some() || is_number;
             let word = if is_literal { fold(written) } else { fold(&take_word(&mut &*written)) };
-            return Ok(Some(self.word_clause(Pattern::affixed(star_before, word, star_after))));
+            let whole = self.word_clause(Pattern::affixed(star_before, word, star_after));
+            let form = Form::Affixed { star_before, star_after };
+            return self.whole_or_divided(whole, parameter, form).map(Some);
         }
         // In a document, the sign and the point of a number separate words.
         if is_number && !number.iter().copied().all(is_word_byte) {
@@ -151,7 +153,8 @@ impl<'a> Parser<'a> {
 
     fn fuzzy(&mut self) -> Result<Clause> {
         let edits = self.scanner.take_while(|byte| byte == b'%').len();
-        let (written, word) = match self.parameter()? {
+        let parameter = self.parameter()?;
+        let (written, word) = match parameter {
             Some(value) => (value, value.to_vec()),
             None => self.operand_text(0).map(|text| (text, take_word(&mut &*text)))?,
         };
@@ -162,7 +165,24 @@ impl<'a> Parser<'a> {
         if !word.is_ascii() {
             return Ok(self.divided(written, Form::Fuzzy { edits })?.unwrap_or(Clause::Nothing));
         }
-        Ok(self.word_clause(Pattern::fuzzy(&fold(&word), edits)))
+        let whole = self.word_clause(Pattern::fuzzy(&fold(&word), edits));
+        self.whole_or_divided(whole, parameter, Form::Fuzzy { edits })
+    }
+
+    /// A document has a parameter such as `wi-fi` as several words, or escaped as one.
+    fn whole_or_divided(
+        &mut self,
+        whole: Clause,
+        parameter: Option<&[u8]>,
+        form: Form,
+    ) -> Result<Clause> {
+        let Some(text) = parameter.filter(|text| operand_len(text) < text.len()) else {
+            return Ok(whole);
+        };
+        Ok(match self.divided(text, form)? {
+            Some(divided) => Clause::Or(vec![whole, divided]),
+            None => whole,
+        })
     }
 
     fn words_of(&mut self, text: &[u8]) -> Result<Vec<Vec<u8>>> {

@@ -173,3 +173,33 @@ fn highlight_divides_text_as_the_index_does() {
         assert_eq!(index.search(line), "[:1 1 [t 在<b>北京</b>。]]");
     }
 }
+
+#[test]
+fn a_question_mark_is_one_character_of_any_script() {
+    assert_finds("", ["café", "cafés"], "x", &["w'caf?'", "w'*f?'", "-w'caf??'"]);
+}
+
+#[test]
+fn a_parameter_in_a_pattern_is_divided_at_ascii_punctuation() {
+    for text in ["wi-fi", r"wi\-fi"] {
+        assert_finds("", [text, "wi-max"], "wi-f", &["$p*", "%$p%"]);
+    }
+}
+
+#[test]
+fn a_pattern_may_begin_with_a_stop_word() {
+    assert_finds("", ["it’s", "other"], "x", &["*it’s", "*it’s*", "%it’s%"]);
+}
+
+#[test]
+fn a_stop_word_with_a_typographic_apostrophe_is_ignored() {
+    assert_finds("STOPWORDS 1 it’s ", ["refund", "it’s"], "x", &["refund it’s"]);
+}
+
+#[test]
+fn a_greek_tag_is_found_in_either_case() {
+    let index = Fixture::new("SCHEMA g TAG", &["1 g ΟΔΟΣ", "2 g οδος", "3 g οδο"]);
+    for query in ["@g:{οδος}", "@g:{ΟΔΟΣ}"] {
+        assert_eq!(index.keys(query), ["1", "2"], "{query}");
+    }
+}
