@@ -476,6 +476,14 @@ defmodule FerricStore.Native do
   @spec json_reply_dirty(term(), encoded? :: boolean()) :: binary()
   defnif json_reply_dirty(reply, encoded?)
 
+  @doc "The bytes of `json_reply/2`, on a dirty scheduler."
+  @spec json_reply_size(term(), encoded? :: boolean()) :: pos_integer()
+  defnif json_reply_size(reply, encoded?)
+
+  @doc "As `json_reply_dirty/2` with half of the memory, given `json_reply_size/2`."
+  @spec json_reply_sized(term(), encoded? :: boolean(), pos_integer()) :: binary()
+  defnif json_reply_sized(reply, encoded?, size)
+
   @doc "What has been published to a client, as terms; as much of it as a reply may have."
   @spec messages(session()) :: [term()]
   defnif messages(session)
@@ -502,6 +510,14 @@ defmodule FerricStore.Native do
   """
   @spec charge_collected(session(), non_neg_integer()) :: boolean()
   defnif charge_collected(session, bytes)
+
+  @doc "Charges the memory of request bodies to a session, until the next call."
+  @spec charge_bodies(session(), non_neg_integer()) :: :ok
+  defnif charge_bodies(session, bytes)
+
+  @doc "The bytes that arriving requests may take together, and those of the longest value."
+  @spec memory_limits(store()) :: {input :: pos_integer(), value :: pos_integer()}
+  defnif memory_limits(store)
 
   @doc "Ends the wait of a client for a key, if it has not ended yet."
   @spec end_wait(session()) :: :ok

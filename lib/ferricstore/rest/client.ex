@@ -54,6 +54,25 @@ defmodule FerricStore.REST.Client do
     end
   end
 
+  @doc "Changes the memory that request bodies take in the calling process, and charges its session."
+  @spec charge_bodies(integer()) :: :ok
+  def charge_bodies(change) do
+    bytes = Process.get({__MODULE__, :body_bytes}, 0) + change
+    Process.put({__MODULE__, :body_bytes}, bytes)
+
+    case Process.get(__MODULE__) do
+      {{_, _, _, session}, _token, _until} -> Native.charge_bodies(session, bytes)
+      nil -> :ok
+    end
+  end
+
+  @doc "The bytes for all arriving requests and for one value, if the calling process has a session."
+  @spec memory_limits() :: {pos_integer(), pos_integer()} | nil
+  def memory_limits do
+    with {{_, _, handle, _}, _token, _until} <- Process.get(__MODULE__),
+         do: Native.memory_limits(handle)
+  end
+
   @doc "The status that goes with an error's text."
   @spec status(String.t()) :: status()
   def status(@guessing), do: 429

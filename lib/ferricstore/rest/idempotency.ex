@@ -6,7 +6,7 @@ defmodule FerricStore.REST.Idempotency do
 
   alias FerricStore.Cluster
   alias FerricStore.Embedded.{Once, Session}
-  alias FerricStore.REST.{JSON, Runner}
+  alias FerricStore.REST.{Results, Runner}
 
   @doc "Returns the id and lifetime that a request's headers give it, or `nil` if it has none."
   @spec of(map()) :: {:ok, Once.t() | nil} | {:error, String.t()}
@@ -38,12 +38,8 @@ defmodule FerricStore.REST.Idempotency do
 
   @doc "Runs the commands of a request under an id. `body` identifies a pipeline."
   @spec run(Session.place(), Once.t(), {atom(), term()}, binary(), boolean()) :: Runner.outcome()
-  def run(place, once, {:one, command}, _body, encoded?) do
-    case reply(place, once, command) do
-      {:error, message} -> {:error, message}
-      reply -> {:ok, JSON.result(reply, encoded?)}
-    end
-  end
+  def run(place, once, {:one, command}, _body, encoded?),
+    do: Results.one(place, reply(place, once, command), encoded?)
 
   def run(place, once, {:transaction, commands}, _body, encoded?),
     do: Runner.transaction(place, commands, encoded?, [Once.mark(once)])

@@ -6,7 +6,7 @@ defmodule FerricStore.REST.Runner do
 
   alias FerricStore.Embedded.Session
   alias FerricStore.Native
-  alias FerricStore.REST.{Client, JSON}
+  alias FerricStore.REST.{Client, JSON, Results}
 
   @type outcome :: {:ok, iodata()} | {:error, String.t()}
 
@@ -14,8 +14,6 @@ defmodule FerricStore.REST.Runner do
   # has the same limit for transactions.
   @max_reply_bytes 256 * 1024 * 1024
 
-  # From this size on, they count in the memory budget: twice, because a growing binary is copied.
-  @min_charged_bytes 256 * 1024
   @out_of_memory "OOM not run: the replies before it fill the memory budget; " <>
                    "send a shorter pipeline, or raise FERRICSTORE_MAX_MEMORY"
 
@@ -26,12 +24,7 @@ defmodule FerricStore.REST.Runner do
   @doc "One command."
   @spec one(Session.place(), Native.command(), boolean()) :: outcome()
   def one(place, words, encoded?) do
-    with :ok <- admit(words) do
-      case Session.reply(place, words) do
-        {:error, message} -> {:error, message}
-        reply -> {:ok, JSON.result(reply, encoded?)}
-      end
-    end
+    with :ok <- admit(words), do: Results.one(place, Session.reply(place, words), encoded?)
   end
 
   @doc "An enumerable of `t:FerricStore.REST.JSON.command/0`, which wait for the disk together."
@@ -44,20 +37,19 @@ defmodule FerricStore.REST.Runner do
         when caller: (Native.command(), non_neg_integer() -> {term(), Native.wait()})
   def pipeline(place, commands, encoded?, caller) do
     commands = Stream.with_index(commands)
+    start = {Results.new(place, encoded?), 0, nil}
 
     {results, position, _stopped} =
-      Enum.reduce(commands, {"", 0, nil}, fn {command, index}, {results, position, stopped} ->
+      Enum.reduce(commands, start, fn {command, index}, {results, position, stopped} ->
         {reply, wait} = if stopped, do: {stopped, 0}, else: call(caller, command, index)
-        results = append(results, reply, encoded?)
-
-        {results, Session.later(position, wait),
-         stopped || stop(command, reply, byte_size(results)) || charge(place, byte_size(results))}
+        results = Results.add(results, reply)
+        {results, Session.later(position, wait), stopped || stop(command, reply, results)}
       end)
 
-    if byte_size(results) >= @min_charged_bytes, do: Native.charge_collected(elem(place, 3), 0)
+    json = Results.finish(results)
 
     with :ok <- if(position == 0, do: :ok, else: Session.await_durable(place, position)),
-         do: {:ok, ["[", results, "]"]}
+         do: {:ok, json}
   end
 
   @doc "The same as a transaction. It begins with `first`, whose replies are left out."
@@ -66,7 +58,7 @@ defmodule FerricStore.REST.Runner do
     with :ok <- commands |> Stream.map(&admit/1) |> Enum.find(:ok, &(&1 != :ok)),
          replies when is_list(replies) <- together(place, Stream.concat(first, commands)),
          replies = Enum.drop(replies, length(first)),
-         do: {:ok, ["[", Enum.reduce(replies, "", &append(&2, &1, encoded?)), "]"]}
+         do: {:ok, Results.all(place, replies, encoded?)}
   end
 
   @doc "Whether a command may wait for other clients."
@@ -92,18 +84,14 @@ defmodule FerricStore.REST.Runner do
   end
 
   # The error for the rest of a pipeline, if it must not run.
-  defp stop(_command, _reply, bytes) when bytes > @max_reply_bytes,
+  defp stop(_command, _reply, %{bytes: bytes}) when bytes > @max_reply_bytes,
     do: {:error, "ERR not run: the replies before it are too large"}
 
-  defp stop([_select, database], {:error, "ERR SELECT is not" <> _}, _bytes) when database != "0",
+  defp stop([_select, database], {:error, "ERR SELECT is not" <> _}, _) when database != "0",
     do: {:error, "ERR not run: it is meant for another database, and HTTP has only database 0"}
 
-  defp stop(_command, _reply, _bytes), do: nil
-
-  defp charge(_place, bytes) when bytes < @min_charged_bytes, do: nil
-
-  defp charge({_store, _database, _handle, session}, bytes),
-    do: if(Native.charge_collected(session, 2 * bytes), do: nil, else: {:error, @out_of_memory})
+  defp stop(_command, _reply, %{fits?: false}), do: {:error, @out_of_memory}
+  defp stop(_command, _reply, _results), do: nil
 
   defp call(caller, words, index) do
     case admit(words) do
@@ -137,11 +125,4 @@ defmodule FerricStore.REST.Runner do
 
   defp upper(word) when byte_size(word) <= 18, do: String.upcase(word, :ascii)
   defp upper(word), do: word
-
-  # One growing binary: a list of many short results would take several times their size. It must
-  # not be matched against a pattern, not even "", because the next append would then copy it.
-  defp append(results, reply, encoded?) do
-    result = IO.iodata_to_binary(JSON.result(reply, encoded?))
-    if byte_size(results) == 0, do: result, else: <<results::binary, ?,, result::binary>>
-  end
 end

@@ -11,8 +11,10 @@ defmodule FerricStore.REST.StreamHandler do
 
   # Without a message now and then, Cowboy would close the connection of a waiting stream.
   @tick_ms 60_000
+  # An idle connection would keep a longer response until its next garbage collection.
+  @max_kept_bytes 64 * 1024
 
-  defstruct [:stream, :request, :route, :store, :upload, :worker, :tick]
+  defstruct [:stream, :request, :route, :store, :upload, :worker, :tick, sent_bytes: 0]
 
   @typep state :: %__MODULE__{} | {:next, term()} | {:upgrading, map(), map()}
 
@@ -83,6 +85,7 @@ defmodule FerricStore.REST.StreamHandler do
 
   def terminate(_stream, _reason, state) do
     if state.tick, do: Process.cancel_timer(state.tick)
+    if state.sent_bytes > @max_kept_bytes, do: :erlang.garbage_collect()
     if state.upload, do: Upload.finish(state.upload)
   end
 
@@ -197,13 +200,14 @@ defmodule FerricStore.REST.StreamHandler do
   # Without its request the stream ignores the rest of the body, which HTTP/2 may still deliver.
   defp respond(answer, %{request: request} = state) do
     {status, headers, body} = Answer.complete(answer)
-    length = body |> IO.iodata_length() |> Integer.to_string()
+    bytes = IO.iodata_length(body)
+    length = Integer.to_string(bytes)
 
     headers =
       if status in [204, 304], do: headers, else: Map.put(headers, "content-length", length)
 
     body = if request.method == "HEAD", do: "", else: body
     response = {:response, status, Answer.for_version(headers, request), body}
-    {[response, :stop], %{state | request: nil}}
+    {[response, :stop], %{state | request: nil, sent_bytes: bytes}}
   end
 end

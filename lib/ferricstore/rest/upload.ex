@@ -6,11 +6,14 @@ defmodule FerricStore.REST.Upload do
   Every step returns commands for Cowboy, the complete body, or the response that refuses it.
   """
 
-  alias FerricStore.REST.{Answer, BodyBudget}
+  alias FerricStore.REST.{Answer, BodyBudget, Client}
 
   @max_bytes 32 * 1024 * 1024
   # A body up to this size needs no reservation.
   @small_bytes 64 * 1024
+
+  # A body is in memory together with its decoded arguments.
+  @copies 2
 
   # How long a request waits for its reservation.
   @queue_timeout_ms 20_000
@@ -18,7 +21,7 @@ defmodule FerricStore.REST.Upload do
   @grace_ms 30_000
   @min_bytes_per_ms 128
 
-  defstruct [:stream, :budget, :ticket, :timer, :reserved, prompt: [], body: ""]
+  defstruct [:stream, :budget, :ticket, :timer, :reserved, prompt: [], body: "", charged: 0]
 
   @type t :: %__MODULE__{}
   @type step :: {{:more, commands :: list()} | {:done, binary()} | {:refused, Answer.t()}, t()}
@@ -49,6 +52,7 @@ defmodule FerricStore.REST.Upload do
   @doc "Takes the next part of the body."
   @spec data(t(), :fin | :nofin, binary()) :: step()
   def data(upload, fin, data) do
+    upload = charge(upload, byte_size(upload.body) + byte_size(data))
     body = if upload.body == "", do: data, else: upload.body <> data
 
     cond do
@@ -77,19 +81,43 @@ defmodule FerricStore.REST.Upload do
   def finish(upload) do
     # An idle connection would otherwise keep the body until its next collection.
     :erlang.garbage_collect()
+    Client.charge_bodies(-upload.charged)
     BodyBudget.release(upload.budget, upload.ticket)
     stop_timer(upload)
     flush(upload, :granted)
   end
 
   defp reserve(upload, bytes) do
-    {status, ticket} = BodyBudget.reserve(upload.budget, bytes, message(upload, :granted))
+    granted = message(upload, :granted)
+    {status, ticket} = BodyBudget.reserve(upload.budget, weight(bytes), granted)
     upload = %{upload | ticket: ticket, reserved: bytes}
 
     case status do
       :granted -> read(upload)
       :queued -> {{:more, []}, start_timer(upload, :queue_timeout, @queue_timeout_ms)}
     end
+  end
+
+  # With a small memory budget, a body takes more of the reservations. One alone always fits, and
+  # leaves room for short ones.
+  defp weight(bytes) do
+    total = 2 * @max_bytes
+
+    case Client.memory_limits() do
+      {share, _value} when share < @copies * total ->
+        min(div(@copies * bytes * total, share), div(3 * total, 4))
+
+      _ample ->
+        bytes
+    end
+  end
+
+  # Charged as it arrives, so that a length that is merely announced evicts nothing.
+  defp charge(%{ticket: nil} = upload, _size), do: upload
+
+  defp charge(upload, size) do
+    Client.charge_bodies(@copies * size - upload.charged)
+    %{upload | charged: @copies * size}
   end
 
   defp read(upload) do

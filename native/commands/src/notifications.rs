@@ -132,6 +132,8 @@ enum Notification {
 pub struct Events<'s> {
     wanted: &'s EventFilter,
     notes: RefCell<Vec<Notification>>,
+    /// See [`Events::bytes`].
+    bytes: Cell<usize>,
     /// Any key may have been changed.
     rearranged: Cell<bool>,
     /// Keys whose state after the transaction a tracking client already knows.
@@ -144,6 +146,7 @@ impl<'s> Events<'s> {
         Events {
             wanted,
             notes: RefCell::default(),
+            bytes: Cell::new(0),
             rearranged: Cell::new(false),
             known: RefCell::default(),
         }
@@ -166,7 +169,19 @@ impl<'s> Events<'s> {
     #[cold]
     fn add(&self, name: &'static str, key: &Key<'_>) {
         let event = Notification::Event { name, db: key.space, key: key.bytes.into() };
-        self.notes.borrow_mut().push(event);
+        self.push(event, key.bytes.len());
+    }
+
+    fn push(&self, note: Notification, text_len: usize) {
+        // The list's spare capacity and the allocator's overhead take as much as the entry.
+        self.bytes.set(self.bytes.get() + 2 * size_of::<Notification>() + text_len);
+        self.notes.borrow_mut().push(note);
+    }
+
+    /// The memory of what has been queued since the queue was last empty.
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        self.bytes.get()
     }
 
     /// Records an event, and also `del` if the key is `gone`, as when a collection loses its last
@@ -208,7 +223,8 @@ impl<'s> Events<'s> {
     /// Keeps a message until the transaction is committed.
     pub fn publish_later(&self, post: Post<'_>) {
         let (channel, message) = (post.channel.into(), post.message.into());
-        self.notes.borrow_mut().push(Notification::Message { shard: post.shard, channel, message });
+        let text_len = post.channel.len() + post.message.len();
+        self.push(Notification::Message { shard: post.shard, channel, message }, text_len);
     }
 
     /// Whether nothing has been recorded.
@@ -234,12 +250,16 @@ impl<'s> Events<'s> {
     /// flushes and swaps of earlier commands stay recorded.
     pub fn rewind(&self, len: usize) {
         self.notes.borrow_mut().truncate(len);
+        if len == 0 {
+            self.bytes.set(0);
+        }
     }
 
     /// Sends the queue through `publish`, together with the changes that the engine reports.
     /// Expirations come first, and a key's `new` event precedes its others.
     pub fn send(&self, changed: &[Changed], publish: &mut dyn FnMut(Post<'_>)) {
         let notes = std::mem::take(&mut *self.notes.borrow_mut());
+        self.bytes.set(0);
         for Changed { space, key, change } in changed {
             let reported: &[_] = match change {
                 Change::Expired => &[(Class::Expired, "expired")],

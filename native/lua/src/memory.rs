@@ -83,6 +83,11 @@ impl Memory {
         limit != 0 && self.held.get() > limit
     }
 
+    /// Whether the meter allows an output of `len` bytes beside the state, and its copy in it.
+    pub(crate) fn admits_output(&self, len: usize) -> bool {
+        self.meter.get().is_none_or(|meter| meter(self.held.get() + 2 * len))
+    }
+
     /// Whether `more` additional bytes fit within the enforced limit.
     fn admits(&self, more: usize) -> bool {
         let limit = self.limit.get();

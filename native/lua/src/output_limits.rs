@@ -16,11 +16,17 @@ pub(crate) struct Growth<'s> {
     next: usize,
     /// Values since the last check. They are counted because some add no bytes.
     values: usize,
+    is_metered: bool,
 }
 
 impl<'s> Growth<'s> {
     pub(crate) fn new(stack: Stack<'s>) -> Growth<'s> {
-        Growth { stack, next: BYTES_PER_CHECK, values: 0 }
+        Growth { stack, next: BYTES_PER_CHECK, values: 0, is_metered: true }
+    }
+
+    /// For a reply, whose encoder has a meter of its own.
+    pub(crate) fn of_reply(stack: Stack<'s>) -> Growth<'s> {
+        Growth { is_metered: false, ..Growth::new(stack) }
     }
 
     /// Call before adding each value, or part of one, to an output of `len` bytes.
@@ -43,7 +49,8 @@ impl<'s> Growth<'s> {
         if let Some(why) = runtime.watch.check() {
             return Err(errors::stop(self.stack, why));
         }
-        if runtime.watch.is_too_long(len) || runtime.memory.is_exceeded() {
+        let is_denied = self.is_metered && !runtime.memory.admits_output(len);
+        if runtime.watch.is_too_long(len) || runtime.memory.is_exceeded() || is_denied {
             return Err(errors::no_memory(self.stack));
         }
         Ok(())

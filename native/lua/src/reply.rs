@@ -15,7 +15,7 @@ const MAX_REPLY_DEPTH: usize = 128;
 
 /// Pushes a command's reply as a Lua value. Returns whether it is an error.
 pub(crate) fn push(stack: Stack<'_>, reply: &[u8], protocol: Protocol) -> Result<bool, Thrown> {
-    let mut reader = Reader { stack, growth: Growth::new(stack), protocol, reply, at: 0 };
+    let mut reader = Reader { stack, growth: Growth::of_reply(stack), protocol, reply, at: 0 };
     reader.value(0)?;
     Ok(reply.first() == Some(&b'-'))
 }
@@ -179,7 +179,7 @@ pub(crate) fn error_in(stack: Stack<'_>) -> Option<(Vec<u8>, bool)> {
 /// The reply would take too long, or too much memory.
 pub(crate) fn write(out: &mut Encoder, stack: Stack<'_>, protocol: Protocol) -> Result<(), Thrown> {
     let start = out.len();
-    Writer { out, start, protocol, growth: Growth::new(stack), stack }.write(0)
+    Writer { out, start, protocol, growth: Growth::of_reply(stack), stack }.write(0)
 }
 
 struct Writer<'w> {

@@ -9,7 +9,7 @@ use rustls::ServerConnection;
 use socket2::Socket;
 
 /// Bytes that are read with one system call.
-const READ_SIZE: usize = 64 << 10;
+pub(crate) const READ_SIZE: usize = 64 << 10;
 
 /// A thread's read buffers. Connections share them, so an idle connection has no buffer.
 #[derive(Default)]
@@ -53,13 +53,22 @@ impl Stream {
     /// # Errors
     /// The connection is broken, or the peer violates TLS.
     pub(crate) fn read<'b>(&mut self, buffers: &'b mut ReadBuffers) -> io::Result<&'b [u8]> {
+        self.read_up_to(READ_SIZE, buffers)
+    }
+
+    /// [`Stream::read`] with a `limit` of at most [`READ_SIZE`].
+    pub(crate) fn read_up_to<'b>(
+        &mut self,
+        limit: usize,
+        buffers: &'b mut ReadBuffers,
+    ) -> io::Result<&'b [u8]> {
         buffers.raw.resize(READ_SIZE, 0);
-        let len = match unless_blocked(|| (&self.socket).read(&mut buffers.raw))? {
+        let len = match unless_blocked(|| (&self.socket).read(&mut buffers.raw[..limit]))? {
             Some(len) => {
                 self.ended = len == 0;
                 // A short read has drained the socket, but after a hang-up no further event reports
                 // the end of the stream.
-                self.readable = len == READ_SIZE || self.hung_up;
+                self.readable = len == limit || self.hung_up;
                 len
             }
             None => {

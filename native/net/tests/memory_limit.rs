@@ -4,7 +4,8 @@
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
-use std::net::TcpListener;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicIsize, Ordering::Relaxed};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -14,7 +15,7 @@ use ferric_engine::io::{Backend, open_backend};
 use ferric_harness::memory_mix::{Command, Failure, Mix, errors_in};
 use ferric_net::{Host, Network, Options};
 use ferric_resp::Value;
-use ferric_server::testing::local_peer;
+use ferric_server::testing::{encode, local_peer};
 use ferric_server::{Next, Server, ServerOptions, Session};
 use ferric_test_support::{Receive, TempDir, first_seed, rounds};
 
@@ -117,6 +118,53 @@ fn http(server: &Server, commands: &[Command], is_atomic: bool) -> Vec<String> {
     errors
 }
 
+/// Sends a command on many connections at once, and returns the first line of each reply.
+fn send_at_once(port: u16, clients: usize, args: &[&[u8]]) -> Vec<String> {
+    let request = encode(args);
+    let send = |mut socket: TcpStream| {
+        IS_CLIENT.set(true);
+        socket.set_read_timeout(Some(Duration::from_secs(300)))?;
+        socket.write_all(&request)?;
+        BufReader::new(socket).lines().next().expect("a reply")
+    };
+    let connect = |_| TcpStream::connect(("127.0.0.1", port)).expect("accepted");
+    let sockets: Vec<_> = (0..clients).map(connect).collect();
+    std::thread::scope(|scope| {
+        let all: Vec<_> = sockets.into_iter().map(|it| scope.spawn(move || send(it))).collect();
+        all.into_iter().map(|it| it.join().expect("no panic").expect("connected")).collect()
+    })
+}
+
+/// Commands that would each take several budgets, alone or together.
+fn run_large_commands(port: u16, check: &dyn Fn(&str)) {
+    let scale = rounds(1) as usize;
+    let run = |name: &str, clients, args: &[&[u8]], start: &str| {
+        for reply in send_at_once(port, clients, args) {
+            assert!(reply.starts_with(start) || reply.starts_with("-OOM other"), "{name}: {reply}");
+        }
+        check(name);
+    };
+    let value = vec![b'v'; 2 * MIB as usize];
+    run("many uploads", 80 * scale, &[b"SET", b"big", &value], "+OK");
+    let long = [&[&b"RPUSH"[..], b"new"][..], &vec![&value[..]; 50 * scale]].concat();
+    run("one long command", 1, &long, "-OOM");
+    let nested = format!("[{}0]", "[[[[[[[[0]]]]]]]],".repeat(220_000 * scale));
+    run("JSON of tiny arrays", 1, &[b"JSON.SET", b"new", b"$", nested.as_bytes()], "-OOM");
+    for encoder in ["cjson.encode", "cmsgpack.pack"] {
+        let script = format!(
+            "local v, t = redis.call('GET', 'big'), {{}} \
+             for i = 1, 200 do t[i] = v end return #{encoder}(t)"
+        );
+        run(encoder, 1, &[b"EVAL", script.as_bytes(), b"1", b"big"], "-OOM");
+    }
+    let fill = b"for i = 1, 400 do redis.call('SADD', KEYS[1], \
+        KEYS[1] .. i .. ('0123456789'):rep(1000)) end return 1";
+    let sets: [&[u8]; 5] = [b"s1", b"s2", b"s3", b"s4", b"s5"];
+    sets.iter().for_each(|set| run("a set", 1, &[b"EVAL", fill, b"1", set], ":1"));
+    run("a union", 1, &[&[&b"ZUNIONSTORE"[..], b"new", b"5"][..], &sets].concat(), ":2000");
+    run("many dumps", 8, &[b"DUMP", b"s1"], "$");
+}
+
 #[test]
 fn every_kind_of_work_stays_within_the_promised_memory() -> Result<(), Failure> {
     let budget = rounds(16) * MIB;
@@ -150,6 +198,7 @@ fn every_kind_of_work_stays_within_the_promised_memory() -> Result<(), Failure> 
     as_client(true, || first.run_largest())?;
     check("the largest steps");
     assert!((1..first.steps).contains(&first.refused), "{} were refused", first.refused);
+    as_client(true, || run_large_commands(port, &check));
     let wide_percent = 10 * (rounds(1) - 1);
     let run = |number| as_client(true, || connect(number)?.round(wide_percent, || true));
     std::thread::scope(|scope| {

@@ -135,6 +135,23 @@ fn charge_collected(client: ResourceArc<Client>, bytes: usize) -> bool {
     ferric_server::charge_collected(&client.store.server(), state.session.client(), bytes)
 }
 
+/// See [`ferric_server::charge_bodies`].
+#[rustler::nif]
+fn charge_bodies(client: ResourceArc<Client>, bytes: usize) -> Atom {
+    if let Ok(state) = session_state(&client) {
+        ferric_server::charge_bodies(&client.store.server(), state.session.client(), bytes);
+    }
+    atoms::ok()
+}
+
+/// The memory account's share for arriving requests, and its longest value.
+#[rustler::nif]
+fn memory_limits(store: ResourceArc<Store>) -> (u64, u64) {
+    let server = store.server();
+    let account = server.engine().account();
+    (account.input_share(), account.max_value_bytes())
+}
+
 /// See [`Session::is_in_doubt`].
 #[rustler::nif]
 fn is_in_doubt(client: ResourceArc<Client>) -> bool {
@@ -204,7 +221,13 @@ fn run_one<'a>(
     if !long {
         return Ok((atoms::nil(), 0, atoms::dirty()).encode(env));
     }
-    json::with_arguments(&text, |args| run_arguments(env, client, args, long))?
+    let server = client.store.server();
+    let account = server.engine().account();
+    let run = |args: &[&[u8]]| run_arguments(env, client, args, long);
+    json::with_arguments(&text, account.input_share(), run)?.unwrap_or_else(|| {
+        account.count_refusal();
+        Ok(((atoms::error(), ferric_server::TOO_LARGE_TEXT), 0, atoms::read()).encode(env))
+    })
 }
 
 fn run_arguments<'a>(

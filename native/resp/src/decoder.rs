@@ -5,6 +5,7 @@ use crate::error::ProtocolError;
 use crate::inline::{InlineLine, find_inline, split_words};
 use crate::limits::Limits;
 use crate::multibulk::{self, Outcome, Progress};
+use crate::skip::Skip;
 use crate::window::Window;
 use crate::{pool, work};
 
@@ -17,6 +18,9 @@ const MIN_COPY_BYTES: usize = 64;
 /// Maximum spare capacity in an unauthenticated client's buffer, in bytes. Such a client may send
 /// only little, so the more frequent reallocations are cheap.
 const UNAUTHENTICATED_SLACK: usize = 8 * 1024;
+
+/// The space that is left after a long argument for those that follow it.
+const TAIL_BYTES: usize = 4 * 1024;
 
 /// The result of [`Feed::next`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -105,6 +109,33 @@ impl Decoder {
             + self.spans.capacity() * std::mem::size_of::<Span>()
     }
 
+    /// The memory that the incomplete command will take by what it has announced so far, with the
+    /// slices of its arguments. 0 unless an array has begun.
+    #[inline]
+    pub fn expected_bytes(&self) -> usize {
+        self.progress.announced() + self.spans.len() * (size_of::<Span>() + size_of::<&[u8]>())
+    }
+
+    /// The announced length of the argument that is arriving, or 0.
+    pub fn expected_arg_len(&self) -> usize {
+        self.progress.bulk_len()
+    }
+
+    /// Gives up the buffer's spare capacity, before a wait.
+    pub fn shrink(&mut self) {
+        if self.buffer.capacity() / 2 > self.buffer.len() {
+            let exact = self.buffer.clone();
+            pool::recycle(std::mem::replace(&mut self.buffer, exact));
+        }
+    }
+
+    /// Forgets the command for which the last step was [`Step::Incomplete`], if it is an array.
+    /// Further input must go to the result until that has found the command's end.
+    pub fn abandon(&mut self) -> Option<Skip> {
+        let old = (self.progress.announced() > 0).then(|| std::mem::take(self))?;
+        Some(Skip::new(old.pending(), &old.progress))
+    }
+
     /// Parses the start of `data`, resuming where the last call stopped.
     #[inline]
     fn parse(
@@ -140,6 +171,13 @@ impl Decoder {
         if limits.authenticated {
             let len = (self.buffer.len() + bytes.len()).max(self.head + self.progress.announced());
             pool::grow(&mut self.buffer, len);
+            // The last doubling for a long argument would be mostly unused, and yet be charged.
+            if self.progress.bulk_len() > MIN_SHRUNK_BYTES.max(len / 2)
+                && self.buffer.len() + bytes.len() > self.buffer.capacity()
+                && len < 2 * self.buffer.capacity()
+            {
+                self.buffer.reserve_exact(len + TAIL_BYTES - self.buffer.len());
+            }
         } else {
             let growth = self.buffer.len().min(UNAUTHENTICATED_SLACK);
             if self.buffer.capacity() - self.buffer.len() < bytes.len() {

@@ -29,6 +29,16 @@ impl Progress {
     pub(crate) fn announced(&self) -> usize {
         self.pos + self.bulk.map_or(0, |length| length + 2)
     }
+
+    /// The announced length of the argument that is arriving, or 0.
+    pub(crate) fn bulk_len(&self) -> usize {
+        self.bulk.unwrap_or(0)
+    }
+
+    /// The number of arguments whose length has not arrived yet.
+    pub(crate) fn unannounced(&self) -> usize {
+        self.missing - usize::from(self.bulk.is_some())
+    }
 }
 
 /// The result of parsing the start of the data.
@@ -167,7 +177,7 @@ fn bulk_header(
 }
 
 #[inline(never)]
-fn long_bulk_header(
+pub(crate) fn long_bulk_header(
     data: &[u8],
     pos: usize,
     progress: &mut Progress,

@@ -1,4 +1,4 @@
-//! Unions, intersections and differences of sets and sorted sets of which some have pages.
+//! Unions, intersections and differences of sets and sorted sets that have pages, or a large result.
 //!
 //! The inputs are snapshots, and are read in batches without a lock. All of them scan in the same
 //! order, so the lookups of one batch in the other inputs touch few pages. A result that is to be
@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 use std::ops::{ControlFlow, Range};
 
+use ferric_engine::account::SMALL_WORK_BYTES;
 use ferric_engine::{Draft, Format, Keep, Key, Locked, PageReader};
 use ferric_values::keyed::{self, Root};
 use ferric_values::set::{self, Set};
@@ -24,6 +25,13 @@ const BATCH_BYTES: usize = 256 << 10;
 const MAX_BATCH: usize = 1024;
 /// Memory of a member of [`Scores`], apart from its bytes.
 const ENTRY_BYTES: usize = 48;
+/// What it adds while the table grows, or is sorted.
+const ENTRY_SCRATCH_BYTES: usize = 64;
+/// A result that is built whole exists as a table, an object, an image and a record.
+const WHOLE_COPIES: usize = 4;
+const WHOLE_ENTRY_BYTES: usize = 160;
+/// It may take half of the budget, or this much.
+const MIN_WHOLE_BYTES: u64 = 16 << 20;
 
 /// Members with their scores.
 pub(crate) type Scores = HashMap<Box<[u8]>, f64>;
@@ -60,6 +68,25 @@ impl Scoring for Unscored {
 /// Replaces NaN, which infinities can produce, with 0.
 pub(crate) fn number(score: f64) -> f64 {
     if score.is_nan() { 0.0 } else { score }
+}
+
+/// Charges a result of up to `len` members with `bytes` in all that is built whole. False if it is
+/// too large for that, and needs an [`Output`].
+///
+/// # Errors
+/// The command is not a long one yet, or the account has no memory for the result now.
+pub(crate) fn charge_whole(
+    budget: u64,
+    lookup: &Lookup<'_>,
+    (len, bytes): (usize, usize),
+) -> Result<bool, Fault> {
+    let memory = len * WHOLE_ENTRY_BYTES + bytes * WHOLE_COPIES;
+    lookup.bound(memory, SMALL_WORK_BYTES as usize)?;
+    let memory = memory as u64;
+    if memory > MIN_WHOLE_BYTES.max(budget / 2) {
+        return Ok(false);
+    }
+    charge_copies(memory).map(|()| true)
 }
 
 /// The sets and sorted sets that a command reads.
@@ -146,7 +173,7 @@ impl<'e> Output<'e> {
                 all.chunks(MAX_BATCH).try_for_each(|batch| target.add(batch, scoring))
             }
             _ if self.bytes > self.max_bytes => Err(RESULT_TOO_LARGE),
-            _ => charge_copies(self.bytes as u64),
+            _ => charge_copies((self.bytes + self.scores.len() * ENTRY_SCRATCH_BYTES) as u64),
         }
     }
 
@@ -191,13 +218,43 @@ impl<'k, 'e> Inputs<'k, 'e> {
         for key in keys {
             has_root |= locked.value_info(key)?.is_some_and(|it| keyed::is_root(it.meta));
         }
-        if !has_root {
-            return Ok(None);
+        has_root.then(|| Inputs::snapshots(locked, lookup, keys)).transpose()
+    }
+
+    /// Like [`Inputs::of`], but also for keys without pages, whose sizes are `lens`, if the result
+    /// may be too large to build whole. Otherwise that is charged.
+    pub(crate) fn for_result(
+        locked: &mut Locked<'_, 'e>,
+        lookup: &Lookup<'_>,
+        (keys, lens): (&'k [Key<'k>], &[usize]),
+        operation: Operation,
+    ) -> Result<Option<Inputs<'k, 'e>>, Fault> {
+        if let Some(inputs) = Inputs::of(locked, lookup, keys)? {
+            return Ok(Some(inputs));
         }
+        let mut size = (0, 0);
+        for (input, (key, &len)) in keys.iter().zip(lens).enumerate() {
+            let bytes = locked.peek(key)?.map_or(0, |entry| entry.image_len());
+            size = match operation {
+                Operation::Intersection if input > 0 => size.min((len, bytes)),
+                Operation::Difference if input > 0 => break,
+                _ => (size.0 + len, size.1 + bytes),
+            };
+        }
+        let is_whole = charge_whole(locked.page_reader().memory_budget(), lookup, size)?;
+        (!is_whole).then(|| Inputs::snapshots(locked, lookup, keys)).transpose()
+    }
+
+    /// [`Inputs::of`] whether the keys have pages or not.
+    pub(crate) fn snapshots(
+        locked: &mut Locked<'_, 'e>,
+        lookup: &Lookup<'_>,
+        keys: &'k [Key<'k>],
+    ) -> Result<Inputs<'k, 'e>, Fault> {
         lookup.bound(usize::MAX, 0)?;
         let snapshot = |key| Ok(locked.peek(key)?.and_then(|entry| Snapshot::of(&entry)));
         let values = keys.iter().map(snapshot).collect::<Result<_, Fault>>()?;
-        Ok(Some(Inputs { keys, values, pages: locked.blocking_page_reader() }))
+        Ok(Inputs { keys, values, pages: locked.blocking_page_reader() })
     }
 
     /// Puts the result of an operation into `output`. Unless that is for a key, the locks may be

@@ -46,7 +46,9 @@ pub fn overwritten_at(
     if object.is_some() || value.len() > MAX_REWRITTEN {
         // A long string becomes an object with its first delta.
         let copied = object.map_or(value.len(), shared_bytes);
-        lookup.bound(copied + written + if skips_zeros { 0 } else { zeros }, MAX_COPY)?;
+        lookup.copy_value(copied + written + if skips_zeros { 0 } else { zeros }, 1)?;
+        let memory = || object.map_or(value.len(), Object::image_len) + written;
+        lookup.limit_growth(value.len(), len - value.len(), memory)?;
         let (mut delta, mut end) = (Vec::new(), value.len());
         for (offset, bytes) in writes() {
             match value.get(offset..) {

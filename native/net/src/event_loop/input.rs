@@ -11,6 +11,10 @@ use crate::byte_queue::ByteQueue;
 use crate::connection::{Connection, State};
 use crate::inbox::ConnectionKey;
 use crate::relay::INTRODUCED;
+use crate::stream::READ_SIZE;
+
+/// See [`Server::rations_input`].
+const RATIONED_READ_BYTES: usize = 4 << 10;
 
 impl EventLoop {
     pub(super) fn note_event(&mut self, event: &Event) {
@@ -80,7 +84,10 @@ impl EventLoop {
             return;
         }
         let mut buffers = std::mem::take(&mut self.buffers);
-        match connection.stream.read(&mut buffers) {
+        let is_rationed =
+            connection.session.as_ref().is_some_and(|it| self.server.rations_input(it));
+        let limit = if is_rationed { RATIONED_READ_BYTES } else { READ_SIZE };
+        match connection.stream.read_up_to(limit, &mut buffers) {
             Err(_) => self.close(key),
             Ok([]) => self.schedule_if_ready(key),
             Ok(input) => match skip_introduction(&self.server, connection, input) {

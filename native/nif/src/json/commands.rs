@@ -57,12 +57,20 @@ fn accepts_arity(first_two: Vec<Binary<'_>>, count: usize) -> bool {
     table::named_by(&names).is_some_and(|entry| entry.accepts(count))
 }
 
-/// Calls `run` with the arguments of a command that `json_commands` has left as JSON.
-pub(crate) fn with_arguments<R>(json: &[u8], run: impl FnOnce(&[&[u8]]) -> R) -> NifResult<R> {
+/// Calls `run` with the arguments of a command that `json_commands` has left as JSON. `None` if
+/// their list would take more than `max_bytes`.
+pub(crate) fn with_arguments<R>(
+    json: &[u8],
+    max_bytes: u64,
+    run: impl FnOnce(&[&[u8]]) -> R,
+) -> NifResult<Option<R>> {
     // One buffer for all arguments that need decoding: an allocation for each would outweigh them.
     let (mut decoded, mut ends, mut count) = (Vec::new(), Vec::new(), 0);
     for element in Elements::new(json) {
         count += 1;
+        if (count * size_of::<&[u8]>()) as u64 > max_bytes {
+            return Ok(None);
+        }
         if !split::is_verbatim(element) {
             decoded.extend_from_slice(&split::argument(element).ok_or(Error::BadArg)?);
             ends.push(decoded.len());
@@ -79,7 +87,7 @@ pub(crate) fn with_arguments<R>(json: &[u8], run: impl FnOnce(&[&[u8]]) -> R) ->
             }
         }
     }
-    Ok(run(&arguments))
+    Ok(Some(run(&arguments)))
 }
 
 fn decode<'a>(

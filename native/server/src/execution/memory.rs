@@ -2,20 +2,25 @@
 //!
 //! Only long commands are charged. Any other moves to a worker before it takes much memory.
 
+use ferric_commands::notifications::Events;
 use ferric_commands::table::{CommandEntry, Flag};
 use ferric_engine::Access;
 use ferric_engine::account::{self, Purpose, Refusable, Shortage};
 
 use crate::node::context::{Args, Fault, Outcome, Rerun};
 
-pub(crate) const TOO_LARGE: Fault = Fault::Ended(
-    "OOM the request needs more than the memory budget allows, and had no effect; divide it into \
-     smaller ones, or raise FERRICSTORE_MAX_MEMORY",
-);
-const CROWDED: Fault = Fault::Ended(
-    "OOM other requests are using the memory budget, and this one had no effect; try again, or \
-     raise FERRICSTORE_MAX_MEMORY",
-);
+/// The error for a request that no waiting would help.
+pub const TOO_LARGE_TEXT: &str = "OOM the request needs more than the memory budget allows, and \
+     had no effect; divide it into smaller ones, or raise FERRICSTORE_MAX_MEMORY";
+pub(super) const CROWDED_TEXT: &str = "OOM other requests are using the memory budget, and this \
+     one had no effect; try again, or raise FERRICSTORE_MAX_MEMORY";
+pub(crate) const TOO_LARGE: Fault = Fault::Ended(TOO_LARGE_TEXT);
+pub(super) const CROWDED: Fault = Fault::Ended(CROWDED_TEXT);
+
+/// A write with longer arguments is a long command, so that its copies of them are charged.
+pub(crate) const MAX_UNCHARGED_ARG_BYTES: usize = 1 << 20;
+/// What a write takes for each argument, apart from its bytes.
+const BYTES_PER_ARG: usize = 64;
 
 /// An HTTP reply also exists as terms and as JSON.
 pub(super) const HTTP_REPLY_COPIES: usize = 3;
@@ -60,13 +65,36 @@ pub(super) fn charge(purpose: Purpose, bytes: u64) -> Outcome {
     limited(Refusable::Everything, || Ok(account::grant(purpose, bytes))).map(drop)
 }
 
-/// Charges the open transaction's writes, and those of a command with these arguments.
+/// Charges the open transaction's writes and messages, and those of a command with these arguments.
 ///
 /// # Errors
 /// As for [`limited`].
-pub(super) fn charge_writes(access: &mut Access<'_>, args: Args<'_>) -> Outcome {
+pub(super) fn charge_writes(
+    access: &mut Access<'_>,
+    events: &Events<'_>,
+    args: Args<'_>,
+) -> Outcome {
     let lengths = args.iter().map(|arg| arg.len()).inspect(|len| account::note_value(*len));
-    charge(Purpose::Writes, access.pending_memory(lengths.sum()))
+    charge(Purpose::Writes, access.pending_memory(lengths.sum()) + events.bytes() as u64)
+}
+
+/// Charges the copies that a write outside a transaction makes of its arguments.
+///
+/// # Errors
+/// As for [`limited`].
+pub(super) fn charge_arguments(entry: &CommandEntry, args: Args<'_>) -> Outcome {
+    let copies = match entry.command.group {
+        // A removal frees memory, so it must stay possible.
+        _ if !entry.has(Flag::DenyOom) || entry.command.handler.is_none() => return Ok(()),
+        // The record.
+        "string" => 1,
+        // Also the image. A document's tree is charged while it is parsed.
+        "module" => 2,
+        // Also the delta and the object.
+        _ => 4,
+    };
+    let bytes: usize = args.iter().map(|arg| copies * arg.len() + BYTES_PER_ARG).sum();
+    charge(Purpose::Writes, bytes as u64)
 }
 
 /// The [meter](ferric_resp::Encoder::set_meter) of a reply that will exist `COPIES` times.

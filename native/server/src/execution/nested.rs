@@ -34,8 +34,9 @@ pub(crate) fn nested(
     }
     let is_charged = ctx.long && ctx.access.is_in_transaction();
     if is_charged {
-        memory::charge_writes(ctx.access, args)?;
-    } else if ctx.access.pending_bytes() + ctx.reply.len() > SMALL_WORK_BYTES as usize
+        memory::charge_writes(ctx.access, ctx.events, args)?;
+    } else if ctx.access.pending_bytes() + ctx.reply.len() + ctx.events.bytes()
+        > SMALL_WORK_BYTES as usize
         && ctx.access.is_in_transaction()
     {
         return Err(Fault::Rerun(Rerun::Long));
@@ -99,7 +100,7 @@ pub(crate) fn nested(
         Err(fault) => return Err(fault),
     };
     if is_charged {
-        memory::charge_writes(ctx.access, &[])?;
+        memory::charge_writes(ctx.access, ctx.events, &[])?;
     }
     if let Some(text) = &text {
         ctx.reply.truncate(mark);

@@ -25,7 +25,25 @@ fn bytes_of(client: &Client) -> u64 {
     let sent = client.reply_bytes.load(Relaxed).saturating_sub(client.unsent.load(Relaxed));
     // Subscribers share their messages: see `charge_all`.
     let own = client.memory().saturating_sub(client.mailbox().bytes());
-    (own + sent + client.collected_bytes.load(Relaxed)) as u64
+    (own + sent + client.body_bytes.load(Relaxed)) as u64
+}
+
+/// What a client's request has been charged before its next command runs.
+pub(crate) fn request_bytes(client: &Client) -> u64 {
+    let parts = [&client.buffered, &client.multi_bytes, &client.body_bytes];
+    let input: usize = parts.into_iter().map(|bytes| bytes.load(Relaxed)).sum();
+    input as u64 + client.collected.lock().bytes()
+}
+
+/// The queues of all open transactions.
+pub(crate) fn queued_bytes(server: &Server) -> u64 {
+    server.clients().list().iter().map(|client| client.multi_bytes.load(Relaxed) as u64).sum()
+}
+
+/// Charges the `bytes` of request bodies that the application holds for a client.
+pub fn charge_bodies(server: &Server, client: &Client, bytes: usize) {
+    client.body_bytes.store(bytes, Relaxed);
+    charge_client(server, client);
 }
 
 /// Notes a reply that is on its way to the client's transport.
@@ -79,14 +97,17 @@ pub(super) fn charge_all(server: &Server, clients: &[Arc<Client>]) {
 /// Charges the `bytes` of replies that the application has collected for a client. Returns whether
 /// it may collect more.
 pub fn charge_collected(server: &Server, client: &Client, bytes: usize) -> bool {
-    let before = client.collected_bytes.swap(bytes, Relaxed);
-    // What is no longer being collected is about to be sent.
-    client.reply_bytes.store(before.saturating_sub(bytes), Relaxed);
-    charge_client(server, client);
     let account = server.engine().account();
-    let all = account.work_bytes() + account.bytes(Purpose::Clients);
     let bytes = bytes as u64;
-    let fits = bytes <= SMALL_WORK_BYTES || bytes <= account.limit() && all <= account.ceiling();
+    let mut collected = client.collected.lock();
+    // What is no longer being collected is about to be sent.
+    client.reply_bytes.store(if bytes == 0 { collected.bytes() as usize } else { 0 }, Relaxed);
+    collected.set(account, bytes);
+    drop(collected);
+    charge_client(server, client);
+    let work = account.work_bytes().saturating_sub(account.bytes(Purpose::Reserved));
+    let all = work + account.bytes(Purpose::Clients);
+    let fits = bytes <= SMALL_WORK_BYTES || work <= account.limit() && all <= account.ceiling();
     if !fits {
         account.count_refusal();
     }

@@ -1,5 +1,5 @@
 //! Disconnects clients: idle ones (`timeout`), slow readers (`client-output-buffer-limit`), those
-//! that stop reading a streamed reply, and the largest when all together use too much memory
+//! that stall in a large command or reply, and the largest when all together use too much memory
 //! (`maxmemory-clients`, or all that the machine has).
 
 use std::sync::Arc;
@@ -19,6 +19,8 @@ const MIN_CLIENTS_MEMORY: usize = 128 << 10;
 /// A client that uses more than this fraction (1/n) of the limit triggers a check before the next
 /// round.
 const LARGE_CLIENT_DIVISOR: usize = 8;
+/// How long a client may pause within a large command while others wait for its memory.
+const MAX_UPLOAD_PAUSE_MS: u64 = 10_000;
 
 impl Server {
     /// Enforces `maxmemory-clients` after a client's commands if that client has grown large.
@@ -67,6 +69,8 @@ impl Server {
             true => (ceiling, "the memory of the machine or container"),
             false => (limit, "maxmemory-clients"),
         };
+        let intake = &self.clients().intake;
+        intake.wake_all();
         let must_disconnect = |client: &Arc<Client>| {
             let is_slow = client.is_too_slow(self.output_limit_of(client), now_ms)
                 || client.mailbox().is_overdue(limits.pubsub(), now_ms);
@@ -80,7 +84,15 @@ impl Server {
             if is_stalled {
                 client.log_disconnect(STALLED);
             }
-            is_slow || is_stalled || is_idle(client, timeout_s, now_ms)
+            let holds_up_others = intake.has_waiters()
+                && client.is_uploading.load(Relaxed)
+                && now_ms.saturating_sub(client.last_ms.load(Relaxed)) > MAX_UPLOAD_PAUSE_MS;
+            if holds_up_others {
+                client.log_disconnect(
+                    "it has stopped in the middle of a command, and others wait for its memory",
+                );
+            }
+            is_slow || is_stalled || holds_up_others || is_idle(client, timeout_s, now_ms)
         };
         let (gone, mut others): (Vec<_>, Vec<_>) = clients.into_iter().partition(must_disconnect);
         if limit > 0 {

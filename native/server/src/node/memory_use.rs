@@ -41,7 +41,12 @@ impl MemoryUse {
     pub(crate) fn of(server: &Server, stats: &Stats) -> MemoryUse {
         let (used, peak) = server.note_used_memory(stats);
         let index = stats.data_bytes - stats.dataset_bytes();
-        let clients = server.clients().list().iter().map(|client| client.memory() as u64).sum();
+        let clients = server
+            .clients()
+            .list()
+            .iter()
+            .map(|client| (client.memory() + client.body_bytes.load(Relaxed)) as u64)
+            .sum();
         let (_, sources, interpreters) = server.node.scripts.statistics();
         let scripts = (sources + interpreters) as u64;
         let process = Os::memory();

@@ -85,6 +85,10 @@ impl Target {
             replay: Replay::Off,
             evicted_before: None,
         };
+        for pipe in &mut target.pipes {
+            // If the user may not name connections, `finish` reports what is then evicted.
+            pipe.call("CLIENT", &["CLIENT", "SETNAME", ferric_server::clients::IMPORTER_NAME])?;
+        }
         target.evicted_before = target.evicted_keys();
         Ok(target)
     }
@@ -307,7 +311,7 @@ impl Target {
         {
             report.notes.push(format!(
                 "the server evicted {} keys during the import; to keep all keys, raise maxmemory \
-                 and import again",
+                 (or FERRICSTORE_MAX_MEMORY, if search indexes are full) and import again",
                 after - before
             ));
         }

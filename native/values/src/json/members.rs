@@ -156,6 +156,11 @@ impl Members {
         self.0.header().as_ref().filter(|layout| !layout.names().is_empty())
     }
 
+    /// The memory of its names, if only it and the thread's recent layouts have them.
+    pub(super) fn new_layout_bytes(&self) -> usize {
+        self.shared_layout().filter(|it| Arc::count(it) <= 2).map_or(0, |it| it.heap_bytes())
+    }
+
     /// Replaces its layout by one with the same names.
     pub(super) fn share(&mut self, layout: Arc<Layout>) {
         self.0.change(|own, _| *own = Some(layout));

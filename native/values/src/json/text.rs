@@ -2,9 +2,15 @@
 
 use std::fmt;
 
-use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
-use super::{Json, MemberTable};
+use super::weight::own_bytes;
+use super::{Json, MemberTable, Members};
+
+/// A growing tree or text asks for memory again after this many bytes.
+const METER_STEP_BYTES: usize = 256 << 10;
+/// A member of a table, apart from the bytes of its name.
+const MEMBER_BYTES: usize = 48;
 
 /// Parses JSON text.
 ///
@@ -15,16 +21,68 @@ pub fn parse(text: &str) -> Result<Json, serde_json::Error> {
     serde_json::from_str(text)
 }
 
+/// [`parse`] that reports the tree's memory to `allows` as it grows, and at the end.
+///
+/// # Errors
+/// Also as soon as `allows` returns false.
+pub fn parse_within(
+    text: &str,
+    allows: &mut dyn FnMut(usize) -> bool,
+) -> Result<Json, serde_json::Error> {
+    let mut source = serde_json::Deserializer::from_str(text);
+    let mut builder = Builder { bytes: 0, allowed: METER_STEP_BYTES, allows };
+    let value = source.deserialize_any(&mut builder)?;
+    source.end()?;
+    builder.ask().map(|()| value)
+}
+
 impl<'de> Deserialize<'de> for Json {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Json, D::Error> {
-        deserializer.deserialize_any(Builder)
+        deserializer.deserialize_any(&mut Builder {
+            bytes: 0,
+            allowed: usize::MAX,
+            allows: &mut |_| true,
+        })
     }
 }
 
-/// The serde visitor that builds values.
-struct Builder;
+/// The serde visitor that builds values, and estimates their memory.
+struct Builder<'a> {
+    bytes: usize,
+    /// The estimate from which `allows` is asked again.
+    allowed: usize,
+    allows: &'a mut dyn FnMut(usize) -> bool,
+}
 
-impl<'de> Visitor<'de> for Builder {
+impl Builder<'_> {
+    #[inline]
+    fn add<E: Error>(&mut self, bytes: usize) -> Result<(), E> {
+        self.bytes += bytes;
+        if self.bytes > self.allowed { self.ask() } else { Ok(()) }
+    }
+
+    fn ask<E: Error>(&mut self) -> Result<(), E> {
+        self.allowed = self.bytes + METER_STEP_BYTES;
+        if (self.allows)(self.bytes) { Ok(()) } else { Err(E::custom("out of memory")) }
+    }
+
+    /// Counts a finished value instead of the `estimate` for it.
+    #[inline]
+    fn finish(&mut self, value: Json, estimate: usize) -> Json {
+        self.bytes = self.bytes - estimate + own_bytes(&value);
+        value
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for &mut Builder<'_> {
+    type Value = Json;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Json, D::Error> {
+        deserializer.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for &mut Builder<'_> {
     type Value = Json;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -51,25 +109,33 @@ impl<'de> Visitor<'de> for Builder {
         if number.is_finite() { Ok(Json::Double(number)) } else { Err(E::custom("no JSON number")) }
     }
 
-    fn visit_str<E>(self, text: &str) -> Result<Json, E> {
-        Ok(Json::String(text.into()))
+    fn visit_str<E: Error>(self, text: &str) -> Result<Json, E> {
+        self.add(text.len())?;
+        Ok(self.finish(Json::String(text.into()), text.len()))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut source: A) -> Result<Json, A::Error> {
         let mut elements = Vec::new();
-        while let Some(element) = source.next_element()? {
+        while let Some(element) = source.next_element_seed(&mut *self)? {
+            self.add(size_of::<Json>())?;
             elements.push(element);
         }
-        Ok(Json::array(elements))
+        let estimate = size_of_val(&elements[..]);
+        Ok(self.finish(Json::array(elements), estimate))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut source: A) -> Result<Json, A::Error> {
         let mut members = MemberTable::default();
+        let mut estimate = 0;
         // The last of several members with the same name wins.
-        while let Some((name, value)) = source.next_entry::<std::borrow::Cow<'_, str>, Json>()? {
-            members.insert(&name, value);
+        while let Some(name) = source.next_key::<std::borrow::Cow<'_, str>>()? {
+            estimate += MEMBER_BYTES + name.len();
+            self.add(MEMBER_BYTES + name.len())?;
+            members.insert(&name, source.next_value_seed(&mut *self)?);
         }
-        Ok(Json::Object(members.into()))
+        let members = Members::from(members);
+        self.bytes += members.new_layout_bytes();
+        Ok(self.finish(Json::Object(members), estimate))
     }
 }
 
@@ -94,13 +160,21 @@ pub struct Printer<'o, 'f> {
     format: Format<'f>,
     /// Maximum length of `out`.
     limit: usize,
+    /// The length up to which nothing needs to be checked.
+    allowed: usize,
+    allows: fn(usize) -> bool,
     level: usize,
 }
 
 impl<'o, 'f> Printer<'o, 'f> {
     /// Prints to `out`, which will not grow much beyond `limit` bytes.
     pub fn new(out: &'o mut Vec<u8>, format: Format<'f>, limit: usize) -> Printer<'o, 'f> {
-        Printer { out, format, limit, level: 0 }
+        Printer { out, format, limit, allowed: limit, allows: |_| true, level: 0 }
+    }
+
+    /// Makes a long text also depend on `allows`, which is given its length in advance.
+    pub fn within(self, allows: fn(usize) -> bool) -> Printer<'o, 'f> {
+        Printer { allowed: self.limit.min(METER_STEP_BYTES), allows, ..self }
     }
 
     /// Prints a value.
@@ -198,8 +272,15 @@ impl<'o, 'f> Printer<'o, 'f> {
         Ok(())
     }
 
-    fn check(&self, more: usize) -> Result<(), TooLong> {
-        if self.out.len().saturating_add(more) > self.limit { Err(TooLong) } else { Ok(()) }
+    fn check(&mut self, more: usize) -> Result<(), TooLong> {
+        let len = self.out.len().saturating_add(more);
+        if len > self.allowed { self.ask(len) } else { Ok(()) }
+    }
+
+    #[cold]
+    fn ask(&mut self, len: usize) -> Result<(), TooLong> {
+        self.allowed = self.limit.min(len.saturating_add(METER_STEP_BYTES));
+        if len <= self.limit && (self.allows)(self.allowed) { Ok(()) } else { Err(TooLong) }
     }
 }
 

@@ -96,6 +96,7 @@ pub fn bitop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let value = entry.map_or(&b""[..], |entry| entry.value);
         visited += value.len();
         lookup.bound(visited, MAX_COPY)?;
+        lookup.copy_value(value.len(), 2)?;
         match number {
             0 => result.extend_from_slice(value),
             _ => operation.add(&mut result, &mut other, value),

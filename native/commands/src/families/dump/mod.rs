@@ -14,6 +14,7 @@ mod write;
 use std::any::Any;
 use std::ops::ControlFlow;
 
+use ferric_engine::account::{self, Purpose};
 use ferric_engine::{Entry, Image, Key, Meta, PageReader};
 use ferric_values::list::{End, List};
 use ferric_values::page::NoPages;
@@ -23,7 +24,7 @@ use ferric_values::{Kind, StoredValue, keyed, wire};
 use crate::context::{Args, Context};
 use crate::families::key_specs::key;
 use crate::fault::{Fault, Outcome};
-use crate::stored::{Lookup, MAX_COPY, paged_bytes};
+use crate::stored::{Lookup, MAX_COPY, RESULT_TOO_LARGE, charge_copies, paged_bytes};
 use crate::table::{Command, Flag};
 
 pub use modules::{comparable, is_known as knows_module};
@@ -31,7 +32,7 @@ pub use restore::check_payload;
 pub use target::{Flavor, Loss, Target};
 pub use write::{Encoding, write_value};
 
-/// Values with up to this many bytes in pages are dumped regardless of the memory budget, because
+/// Values with up to this many bytes in pages are dumped if the machine has the memory, because
 /// MIGRATE has no other way to move them.
 const MIN_LIMIT: u64 = 1 << 30;
 
@@ -113,6 +114,7 @@ pub fn payload_of<C: ?Sized>(
                 lookup.limit_reply(pages, || bytes)?;
             }
             lookup.bound(entry.image_len().saturating_add(bytes as usize), MAX_BYTES)?;
+            charge_payload(entry.image_len() + bytes as usize, 0)?;
             return Ok(Some((entry.meta, read_pages(entry, pages, now_ms)?)));
         }
         let table_bytes = modules::table_bytes(entry)?;
@@ -124,6 +126,7 @@ pub fn payload_of<C: ?Sized>(
         let contents = match entry.object.filter(|_| entry.value.is_empty()) {
             Some(object) => {
                 lookup.bound(object.image_len(), MAX_BYTES)?;
+                charge_payload(object.image_len().max(table_bytes as usize), object.heap_bytes())?;
                 let any: &dyn Any = object;
                 match any.downcast_ref::<Stream>() {
                     Some(stream) => Contents::Stream(stream.clone()),
@@ -132,6 +135,7 @@ pub fn payload_of<C: ?Sized>(
             }
             None => {
                 lookup.bound(entry.value.len(), limit(entry.meta))?;
+                charge_payload(entry.value.len().max(table_bytes as usize), 0)?;
                 Contents::Image(entry.value.to_vec())
             }
         };
@@ -152,6 +156,14 @@ pub fn payload_of<C: ?Sized>(
     };
     let thresholds = &ctx.limits.thresholds;
     Ok(Some((meta.expiry_ms, write::payload(meta, &image, thresholds, now_ms)?)))
+}
+
+/// Charges a payload of about `len` bytes and the `scratch` memory that builds it. As much again is
+/// reserved, first for the image and then for the reply.
+fn charge_payload(len: usize, scratch: usize) -> Outcome {
+    account::note_value(len.max(scratch));
+    charge_copies((len + scratch) as u64)?;
+    if account::grant(Purpose::Reserved, len as u64) { Ok(()) } else { Err(RESULT_TOO_LARGE) }
 }
 
 /// The contents of a collection that has pages.

@@ -8,7 +8,9 @@ use ferric_values::pattern::is_option;
 
 use super::edit::edit;
 use super::get::{ReplyFormat, print_value};
-use super::{Limit, NO_KEY, PathArg, parse_value, reply_all, view, wrong_arity, wrong_type};
+use super::{
+    Limit, NO_KEY, Parser, PathArg, parse_value, reply_all, view, wrong_arity, wrong_type,
+};
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome};
@@ -25,7 +27,8 @@ fn integer(reply: &mut Encoder, number: &usize) {
 fn parse_values(ctx: &Context<'_, '_>, argv: Args<'_>) -> Result<Vec<Json>, Fault> {
     ctx.bound(argv.len(), MAX_KEYS)?;
     ctx.bound(argv.iter().map(|arg| arg.len()).sum(), super::MAX_TEXT)?;
-    argv.iter().map(|arg| parse_value(ctx, arg)).collect()
+    let mut parser = Parser::default();
+    argv.iter().map(|arg| parser.parse(ctx, arg, false)).collect()
 }
 
 /// `JSON.ARRAPPEND key path value [value ...]`

@@ -6,7 +6,7 @@ use ferric_resp::Encoder;
 use ferric_values::json::path::{Budget, Path};
 use ferric_values::json::{Document, Draft, Json, Step};
 
-use super::{Limit, budget, event, json_only};
+use super::{Limit, budget, event, json_only, limit_growth};
 use crate::context::Context;
 use crate::fault::{Fault, Outcome};
 use crate::stored::{Lookup, commit_as};
@@ -41,6 +41,9 @@ pub(super) fn edit(
     })??;
     if delta.is_empty() && stays {
         return Ok(());
+    }
+    if matches!(ctx.name, "json.arrappend" | "json.arrinsert" | "json.strappend" | "json.merge") {
+        limit_growth(&lookup, held.view, &delta)?;
     }
     let change = held.change(held.meta, &delta, usize::from(stays))?;
     commit_as(&mut locked, ctx.events, event(ctx.name), key, change)
@@ -111,7 +114,7 @@ fn each_numbered(
         // A match can be missing only if an earlier change has replaced it.
         let Some(value) = draft.at(&root, &location).cloned() else { continue };
         change(number, draft, budget, PathMatch { location: &location, value: &value })?;
-        limit.check(draft.len())?;
+        limit.check_draft(draft)?;
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use ferric_values::json::{Document, Json};
 use ferric_values::pattern::is_option;
 
 use super::resp::native;
-use super::{Limit, PathArg, ReadContext, budget, json_only, view};
+use super::{Limit, PathArg, ReadContext, allows_text, budget, json_only, view};
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome, WRONG_TYPE};
 use crate::stored::{Lookup, MAX_KEYS};
@@ -125,7 +125,7 @@ fn print_matches(
 ) -> Result<Vec<u8>, Fault> {
     let matches = path.path.find(root, budget)?;
     let mut text = Vec::new();
-    let mut printer = Printer::new(&mut text, layout, limit.bytes);
+    let mut printer = Printer::new(&mut text, layout, limit.bytes).within(allows_text);
     let printed = if path.is_legacy() {
         printer.value(first(path, &matches)?)
     } else {
@@ -152,7 +152,7 @@ fn reply_many(reading: &mut ReadContext<'_>, paths: &[PathArg<'_>], layout: Form
         found.push((path.text, matches));
     }
     let mut text = Vec::new();
-    let mut printer = Printer::new(&mut text, layout, reading.limit.bytes);
+    let mut printer = Printer::new(&mut text, layout, reading.limit.bytes).within(allows_text);
     let members = found.iter().map(|(name, matches)| (*name, matches));
     let printed = printer.object(members, |printer, matches| {
         let mut values = matches.values();

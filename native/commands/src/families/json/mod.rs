@@ -17,18 +17,18 @@ mod strings;
 #[cfg(test)]
 mod tests;
 
-use ferric_engine::Malformed;
+use ferric_engine::{Malformed, Object, account};
 use ferric_resp::Encoder;
 use ferric_values::json::path::{Budget, Path, Stop};
 use ferric_values::json::text::{self, TooLong};
-use ferric_values::json::{Document, Json};
+use ferric_values::json::{Document, Draft, Json, View};
 
 use crate::context::{Args, Context};
 use crate::families::key_specs::{key, key_at, keys, keys_every};
 use crate::families::wrong_arity;
 use crate::fault::{Fault, Rerun, WRONG_TYPE};
 use crate::notifications::Class;
-use crate::stored::{Lookup, MAX_COPY};
+use crate::stored::{Lookup, MAX_COPY, charge_copies};
 use crate::table::{Command, Flag};
 
 /// Maximum steps of path evaluation on a normal scheduler.
@@ -335,10 +335,41 @@ fn utf8(arg: &[u8]) -> Result<&str, Fault> {
     str::from_utf8(arg).map_err(|_| Fault::error("Couldn't parse as UTF-8 string"))
 }
 
-/// Parses a JSON argument.
+/// Parses the JSON arguments of one command, and charges their trees.
+#[derive(Default)]
+struct Parser {
+    charged: usize,
+}
+
+impl Parser {
+    /// Unless the value becomes a whole document, its tree is built again from the delta.
+    fn parse(&mut self, ctx: &Context<'_, '_>, arg: &[u8], is_whole: bool) -> Result<Json, Fault> {
+        ctx.bound(arg.len(), MAX_TEXT)?;
+        let before = self.charged;
+        let mut allows = |bytes: usize| {
+            self.charged = before + if is_whole { bytes } else { 2 * bytes };
+            charge_copies(self.charged as u64).is_ok()
+        };
+        text::parse_within(utf8(arg)?, &mut allows).map_err(|error| error.to_string().into())
+    }
+}
+
+/// Parses the only JSON argument.
 fn parse_value(ctx: &Context<'_, '_>, arg: &[u8]) -> Result<Json, Fault> {
-    ctx.bound(arg.len(), MAX_TEXT)?;
-    text::parse(utf8(arg)?).map_err(|error| error.to_string().into())
+    Parser::default().parse(ctx, arg, false)
+}
+
+/// Charges a text that is being printed, before the reply gets its copy.
+fn allows_text(len: usize) -> bool {
+    charge_copies(len as u64).is_ok()
+}
+
+/// See [`Lookup::limit_growth`].
+fn limit_growth(lookup: &Lookup<'_>, view: View<'_>, delta: &[u8]) -> Result<(), Fault> {
+    let View::Object(document) = view else { return Ok(()) };
+    // A read takes the tree and two texts, where a string takes three times its length.
+    let memory = || (document.heap_bytes() + 2 * view.image_len()) / 3 + delta.len();
+    lookup.limit_growth(view.image_len(), delta.len(), memory)
 }
 
 fn wrong_type(expected: &str, found: &Json) -> Fault {
@@ -398,6 +429,14 @@ impl Limit {
         if bytes > self.bytes { Err((self.otherwise)()) } else { Ok(()) }
     }
 
+    /// A path with many matches repeats its change for each.
+    fn check_draft(self, draft: &Draft) -> Result<(), Fault> {
+        // The draft, the delta, the record and the document.
+        const COPIES: usize = 4;
+        self.check(draft.len())?;
+        charge_copies((COPIES * draft.len()) as u64)
+    }
+
     fn text(self, printed: Result<(), TooLong>) -> Result<(), Fault> {
         printed.map_err(|TooLong| (self.otherwise)())
     }
@@ -429,6 +468,7 @@ fn view<R>(
         });
         let Some((root, len)) = found.map_err(json_only)? else { return Ok(None) };
         let limit = limit.of_document(len);
+        account::note_value(len);
         return use_document(ReadContext { root: &root, budget, limit, reply }).map(Some);
     }
     let found = lookup.view_as::<Document, _>(ctx.access, &key, |held| {

@@ -9,7 +9,9 @@ use ferric_values::json::{Document, Draft, Json, MAX_DEPTH, MemberTable, Step};
 use ferric_values::pattern::is_option;
 
 use super::edit::{PathMatch, each, edit};
-use super::{Limit, NO_KEY, PathArg, budget, json_only, parse_value, wrong_arity};
+use super::{
+    Limit, NO_KEY, Parser, PathArg, budget, json_only, limit_growth, parse_value, wrong_arity,
+};
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::notifications::Class;
@@ -54,7 +56,7 @@ const JSON_SET: (Class, &str) = (Class::Module, "json.set");
 pub(super) fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let path = PathArg::parse(args[2])?;
     let condition = condition(&args[4..])?;
-    let value = parse_value(ctx, args[3])?;
+    let value = Parser::default().parse(ctx, args[3], path.path.is_root())?;
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let (mut budget, limit) = (budget(ctx), Limit::new(ctx.long));
     let mut locked = ctx.access.acquire(&key)?;
@@ -72,6 +74,7 @@ pub(super) fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
                 let done = target.set(&mut draft, root, &value, &mut budget)?;
                 Ok::<_, Fault>((draft.into_delta(), done))
             })??;
+            limit_growth(&lookup, held.view, &delta)?;
             if !done {
                 ctx.reply.null();
                 return if delta.is_empty() {
@@ -156,7 +159,7 @@ impl Target<'_> {
         for location in matches.locations() {
             if location.len() + value.depth() <= MAX_DEPTH && draft.at(root, &location).is_some() {
                 draft.put(&location, value);
-                self.limit.check(draft.len())?;
+                self.limit.check_draft(draft)?;
             }
         }
         let has_parent = !path.find_parents(original, budget)?.is_empty();
@@ -203,9 +206,11 @@ pub(super) fn mset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(triplets.len(), MAX_KEYS)?;
     ctx.bound(args.iter().map(|arg| arg.len()).sum(), super::MAX_TEXT)?;
     let mut by_key: BTreeMap<&[u8], Vec<(PathArg<'_>, Json)>> = BTreeMap::new();
+    let mut parser = Parser::default();
     for [name, path, value] in triplets {
-        let setting = (PathArg::parse(path)?, parse_value(ctx, value)?);
-        by_key.entry(name).or_default().push(setting);
+        let path = PathArg::parse(path)?;
+        let value = parser.parse(ctx, value, path.path.is_root())?;
+        by_key.entry(name).or_default().push((path, value));
     }
     let settings: Vec<_> =
         by_key.into_iter().map(|(name, settings)| (ctx.key(name), settings)).collect();
@@ -268,7 +273,9 @@ fn set_many(
             Some(replacement(root, held.map(|held| held.meta)))
         }
         (Some(held), _, Some(draft)) if !draft.is_empty() => {
-            Some(held.change(held.meta, &draft.into_delta(), 1)?)
+            let delta = draft.into_delta();
+            limit_growth(&lookup, held.view, &delta)?;
+            Some(held.change(held.meta, &delta, 1)?)
         }
         _ => None,
     };

@@ -8,7 +8,7 @@ use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome, Rerun, SYNTAX};
 use crate::notifications::Class;
-use crate::stored::{Lookup, MAX_COPY};
+use crate::stored::Lookup;
 
 /// `COPY source destination [DB destination-db] [REPLACE]`
 pub fn copy(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
@@ -30,7 +30,7 @@ pub fn copy(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     locked.share_pages(&source, &target)?;
     if !locked.share(&source, &target, meta, Source::Kept)? {
         let entry = locked.peek(&source)?.ok_or(Fault::Rerun(Rerun::Cold))?;
-        lookup.bound(entry.image_len(), MAX_COPY)?;
+        lookup.copy_value(entry.image_len(), 2)?;
         let (mut meta, value) = entry.record();
         let value = value.into_owned();
         if meta.kind == Kind::String as u8 {

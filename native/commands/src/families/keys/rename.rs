@@ -8,7 +8,7 @@ use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome};
 use crate::field_expiry::FieldExpiry;
 use crate::notifications::{Class, Events};
-use crate::stored::{Lookup, MAX_COPY};
+use crate::stored::Lookup;
 
 /// `RENAME key newkey`
 pub fn rename(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
@@ -93,7 +93,7 @@ fn relocate(
         return Ok(());
     }
     let entry = locked.peek(&source)?.ok_or(NO_SUCH_KEY)?;
-    lookup.bound(entry.image_len(), MAX_COPY)?;
+    lookup.copy_value(entry.image_len(), 2)?;
     let (meta, value) = entry.record();
     let value = value.into_owned();
     let put = Op::Put { key: target, meta, value: &value };

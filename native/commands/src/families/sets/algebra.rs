@@ -14,7 +14,10 @@ use crate::families::sorted_sets::source::Source;
 use crate::families::unpaged_algebra::{PerInput, Sources, count_common};
 use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::notifications::Class;
-use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, Values, clear, commit_as};
+use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, Values, charge_copies, clear, commit_as};
+
+/// Memory of a member in a table, apart from its bytes.
+const SEEN_ENTRY_BYTES: usize = 24;
 
 /// `SINTER key [key ...]`
 pub fn sinter(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
@@ -105,11 +108,16 @@ fn reply(ctx: &mut Context<'_, '_>, operation: Operation, argv: Args<'_>) -> Out
         Operation::Intersection => sources.intersection(&mut write)?,
         Operation::Union => {
             let mut seen = Table::new();
+            let mut bytes = 0;
+            let mut charged = Ok(());
             sources.for_each_member(|member| {
-                if seen.insert(member, &[]) {
+                if charged.is_ok() && seen.insert(member, &[]) {
                     write(member);
+                    bytes += SEEN_ENTRY_BYTES + member.len();
+                    charged = charge_copies(bytes as u64);
                 }
             })?;
+            charged?;
         }
         Operation::Difference => {
             sources.difference_by_lookup(&mut write)?;
@@ -127,28 +135,29 @@ fn store(ctx: &mut Context<'_, '_>, operation: Operation, args: Args<'_>) -> Out
     let mut locked = ctx.access.acquire_all(&keys)?;
     let (target, keys, event) = (keys[0], &keys[1..], (Class::Set, ctx.name));
     let lens = look_up(&mut locked, &lookup, keys)?;
-    let result = if let Some(inputs) = Inputs::of(&mut locked, &lookup, keys)? {
-        let max_compact = thresholds.set_max_intset.size();
-        let mut output = Output::for_key(&locked, &target, (Kind::Set, max_compact))?;
-        inputs.combine(&mut locked, (operation, &Unscored), &mut output, Keep::Keys)?;
-        if let Some((len, change)) = output.as_root()? {
-            ctx.reply.integer(len as i64);
-            return commit_as(&mut locked, ctx.events, event, target, change);
-        }
-        let mut result = Builder::new(thresholds);
-        output.into_scores().into_keys().for_each(|member| _ = result.add(&member));
-        let first = locked.value_info(&keys[0])?;
-        if operation == Operation::Difference
-            && !is_lookup_cheaper(&lens)
-            && first.is_some_and(|first| first.meta.flags & HASHTABLE != 0)
-        {
-            result.outgrow();
-        }
-        result
-    } else {
-        Sources { lookup, values: Values::Locked(&mut locked), keys, lens }
-            .build(operation, thresholds)?
-    };
+    let result =
+        if let Some(inputs) = Inputs::for_result(&mut locked, &lookup, (keys, &lens), operation)? {
+            let max_compact = thresholds.set_max_intset.size();
+            let mut output = Output::for_key(&locked, &target, (Kind::Set, max_compact))?;
+            inputs.combine(&mut locked, (operation, &Unscored), &mut output, Keep::Keys)?;
+            if let Some((len, change)) = output.as_root()? {
+                ctx.reply.integer(len as i64);
+                return commit_as(&mut locked, ctx.events, event, target, change);
+            }
+            let mut result = Builder::new(thresholds);
+            output.into_scores().into_keys().for_each(|member| _ = result.add(&member));
+            let first = locked.value_info(&keys[0])?;
+            if operation == Operation::Difference
+                && !is_lookup_cheaper(&lens)
+                && first.is_some_and(|first| first.meta.flags & HASHTABLE != 0)
+            {
+                result.outgrow();
+            }
+            result
+        } else {
+            Sources { lookup, values: Values::Locked(&mut locked), keys, lens }
+                .build(operation, thresholds)?
+        };
     ctx.reply.integer(result.view().len() as i64);
     if result.view().is_empty() {
         return clear(&mut locked, ctx.events, target);

@@ -100,7 +100,7 @@ fn run(ctx: &mut Context<'_, '_>, args: Args<'_>, options: &Options<'_>) -> Outc
         return Err(format!("ERR {option} option of SORT {reason}").into());
     }
     let (source, store) = (ctx.key(args[1]), options.store.map(|arg| ctx.key(arg)));
-    let mut keys = PatternReader::new(ctx);
+    let mut keys = PatternReader::new(ctx, store.is_some());
     let Context { access, reply, .. } = ctx;
     let lookup = keys.lookup;
     let mut locked;

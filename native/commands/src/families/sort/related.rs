@@ -1,5 +1,6 @@
 //! The keys whose names depend on the elements.
 
+use ferric_engine::account::SMALL_WORK_BYTES;
 use ferric_engine::{Keep, Locked, Malformed, ReadError};
 use ferric_values::{keyed, registry};
 
@@ -7,7 +8,7 @@ use super::pattern::Pattern;
 use crate::context::Context;
 use crate::fault::{Fault, Outcome, Rerun};
 use crate::slot;
-use crate::stored::{Lookup, with_reader};
+use crate::stored::{Lookup, charge_copies, with_reader};
 
 /// Maximum number of on-disk keys that one run requests. No more would be fetched at a time.
 const MAX_COLD: usize = 256;
@@ -22,10 +23,14 @@ pub(super) struct PatternReader<'c> {
     name: Vec<u8>,
     /// How many keys were on disk only.
     cold: usize,
+    /// The bytes of the values so far.
+    read_bytes: usize,
+    /// How often they are copied: a stored result also has an image and a record.
+    copies: u64,
 }
 
 impl<'c> PatternReader<'c> {
-    pub(super) fn new(ctx: &Context<'c, '_>) -> PatternReader<'c> {
+    pub(super) fn new(ctx: &Context<'c, '_>, stores: bool) -> PatternReader<'c> {
         // A pattern may name a hash field that expires.
         ctx.access.depend_on_clock();
         PatternReader {
@@ -35,6 +40,8 @@ impl<'c> PatternReader<'c> {
             now_ms: ctx.expiry_clock_ms(),
             name: Vec::new(),
             cold: 0,
+            read_bytes: 0,
+            copies: if stores { 3 } else { 1 },
         }
     }
 
@@ -53,7 +60,16 @@ impl<'c> PatternReader<'c> {
     ) -> Outcome {
         for element in elements {
             for pattern in patterns {
-                self.value(locked.as_deref_mut(), pattern, element, &mut each)?;
+                let mut len = 0;
+                self.value(locked.as_deref_mut(), pattern, element, |value| {
+                    len = value.map_or(0, <[u8]>::len);
+                    each(value);
+                })?;
+                self.read_bytes += len;
+                self.lookup.bound(self.read_bytes, SMALL_WORK_BYTES as usize)?;
+                if matches!(pattern, Pattern::Key { .. }) {
+                    charge_copies(self.copies * self.read_bytes as u64)?;
+                }
             }
         }
         if self.cold == 0 { Ok(()) } else { Err(Fault::Rerun(Rerun::Cold)) }

@@ -183,7 +183,7 @@ fn combine(
         return Ok(());
     }
     let events = (ctx.events, ctx.name);
-    if let Some(inputs) = Inputs::of(&mut locked, &lookup, &keys)? {
+    if let Some(inputs) = Inputs::for_result(&mut locked, &lookup, (&keys, &lens), operation)? {
         if let Some(target) = target {
             let mut output = output_for(&locked, &target, limits)?;
             inputs.combine(&mut locked, (operation, &options), &mut output, Keep::Keys)?;

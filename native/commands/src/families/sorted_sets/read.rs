@@ -10,7 +10,7 @@ use super::range::{By, Form, Query, Unit};
 use super::store::{Entries, output_for, replace, replace_with_output};
 use super::streamed;
 use crate::context::{Args, Context};
-use crate::families::paged_algebra::Inputs;
+use crate::families::paged_algebra::{Inputs, charge_whole};
 use crate::fault::Outcome;
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS};
 
@@ -106,12 +106,17 @@ pub fn zrangestore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (lookup, limits) = (Lookup::new(ctx), Limits::of(ctx));
     let mut locked = ctx.access.acquire_all([&target, &source])?;
     let mut entries = Entries::default();
-    lookup.read(&mut locked, &source)?;
+    let image_len = lookup.read(&mut locked, &source)?.map_or(0, |entry| entry.image_len());
+    let budget = locked.page_reader().memory_budget();
     let long_range = lookup.again().edit_as::<SortedSet, _>(&mut locked, &source, |held| {
         let Some(held) = held else { return Ok(None) };
         let ranks = query.ranks(held.view);
         lookup.bound(ranks.len(), MAX_KEYS)?;
         if held.is_root() && ranks.len() > limits.max_entries() {
+            return Ok(Some(ranks));
+        }
+        let bytes = image_len / held.view.len().max(1) * ranks.len();
+        if !charge_whole(budget, &lookup, (ranks.len(), bytes))? {
             return Ok(Some(ranks));
         }
         // Redis knows the result's size in advance only for a range of ranks. Other results start
@@ -125,9 +130,8 @@ pub fn zrangestore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         Ok(None)
     })?;
     let (sources, events) = ([source], (ctx.events, ctx.name));
-    if let Some(ranks) = long_range
-        && let Some(inputs) = Inputs::of(&mut locked, &lookup, &sources)?
-    {
+    if let Some(ranks) = long_range {
+        let inputs = Inputs::snapshots(&mut locked, &lookup, &sources)?;
         let mut output = output_for(&locked, &target, limits)?;
         inputs.copy_range(&mut locked, ranks, &mut output)?;
         return replace_with_output(&mut locked, (ctx.reply, events), target, output, limits);

@@ -11,7 +11,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
-pub use work::{Refusable, Shortage, Work, grant, note_value, with_refusals};
+pub use work::{Refusable, Shortage, Work, grant, may_store, note_value, with_refusals};
 
 /// A command may take this much without asking. The number of threads bounds their sum.
 pub const SMALL_WORK_BYTES: u64 = 4 << 20;
@@ -116,13 +116,20 @@ impl Account {
     /// The limit for a command whose largest value has this length. A single value may exceed the
     /// budget, and is copied several times on its way through a script and HTTP.
     pub fn limit_with(&self, largest_value: u64) -> u64 {
-        const LARGE_DIVISOR: u64 = 4;
         const MAX_COPIES: u64 = 8;
-        let limit = self.limit();
-        match largest_value > limit / LARGE_DIVISOR {
-            true => limit.saturating_add(largest_value * MAX_COPIES).min(self.ceiling()),
-            false => limit,
-        }
+        largest_value.saturating_mul(MAX_COPIES).min(self.ceiling()).max(self.limit())
+    }
+
+    /// The longest value that is accepted. A longer one could not be read back from the disk.
+    pub fn max_value_bytes(&self) -> u64 {
+        const COPIES_OF_A_READ: u64 = 3;
+        // The ceiling varies with the log's buffers, so it only decides beside large indexes.
+        (self.available.max(self.limit()) / COPIES_OF_A_READ).min(self.ceiling() / 2)
+    }
+
+    /// What the requests that are still arriving may take. The rest of the limit is for running them.
+    pub fn input_share(&self) -> u64 {
+        self.limit() / 4
     }
 
     /// How often a command has started again after waiting for memory.

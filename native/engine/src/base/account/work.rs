@@ -58,7 +58,7 @@ struct State {
     account: Arc<Account>,
     /// The charges for [`Purpose::OF_WORK`]: the peak of each in this attempt.
     parts: [u64; Purpose::OF_WORK.len()],
-    /// What the command holds through other charges: its queue, and its working set.
+    /// What the command holds through other charges: its input, and its working set.
     queued: u64,
     fetched: u64,
     largest_value: u64,
@@ -75,7 +75,7 @@ struct State {
 pub struct Work(PhantomData<*const ()>);
 
 impl Work {
-    /// Begins a command whose `queued` commands are already charged to its client.
+    /// Begins a command whose `queued` bytes of input are already charged to its client.
     pub fn begin(account: &Arc<Account>, queued: u64) -> Work {
         RUNNING.set(Some(State {
             account: Arc::clone(account),
@@ -138,6 +138,16 @@ pub fn note_value(len: usize) {
     if len as u64 > SMALL_WORK_BYTES {
         with_state(|state| state.largest_value = state.largest_value.max(len as u64));
     }
+}
+
+/// Whether a value may grow to this size: see [`Account::max_value_bytes`]. Always true outside a
+/// [`Work`].
+pub fn may_store(bytes: u64) -> bool {
+    let fits = with_state(|state| bytes <= state.account.max_value_bytes()).unwrap_or(true);
+    if !fits {
+        with_state(|state| state.account.count_refusal());
+    }
+    fits
 }
 
 /// Runs part of a command, and returns with its result why it was denied memory, if it was.

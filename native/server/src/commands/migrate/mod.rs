@@ -17,12 +17,14 @@ use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_commands::families::dump::payload_of;
 use ferric_commands::notifications::Class;
 use ferric_commands::stored::MAX_KEYS;
+use ferric_engine::account::{self, Purpose, Refusable};
 use ferric_engine::{Key, Op};
 use ferric_runtime::random::HashSet;
 use ferric_runtime::thread;
 use ferric_values::pattern::is_option;
 
 use crate::base::job::{Done, Job};
+use crate::execution::memory;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::state::migrate::{Answers, Migration};
 use crate::state::transactions::watches::Watch;
@@ -133,7 +135,11 @@ fn send(ctx: &mut Context<'_, '_>, options: &Options<'_>, before: Option<&Migrat
         // Watch before reading, so that no change is missed.
         watch.add_another(db, name);
         let arrived = arrived.contains(name);
-        match payload_of(ctx, &ctx.key(name))? {
+        let dumped = memory::limited(Refusable::Everything, || {
+            account::grant(Purpose::Writes, request.len() as u64);
+            payload_of(ctx, &ctx.key(name))
+        });
+        match dumped? {
             Some((expiry_ms, payload)) => {
                 watch.set_last_expiry(expiry_ms);
                 let ttl =

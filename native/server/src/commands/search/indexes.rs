@@ -18,11 +18,17 @@ use super::{
     replies_with_part, view_request, wait_for_build, without_relay_mark,
 };
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
+use crate::state::search::Building;
 use crate::state::search::definitions::{self, CORRUPT, StoredIndex, resolve};
 use crate::state::search::documents::retry_until_loaded;
 use crate::state::search::index::LiveIndex;
 use crate::state::search::view::Stop;
-use crate::state::search::{Building, OUT_OF_MEMORY};
+
+/// An eviction policy would not help, because a definition evicts nothing.
+const NO_ROOM: Fault = Fault::error(
+    "OOM search indexes have reached half of the memory budget: delete documents, drop an index, \
+     or raise FERRICSTORE_MAX_MEMORY",
+);
 
 pub(crate) const HANDLERS: Handlers = &[
     ("ft.create", create),
@@ -67,7 +73,7 @@ fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     hidden.iter().try_for_each(|index| permit_stored(ctx, args, index))?;
     let is_full = search.refuses_growth(ctx.caller.server.config().eviction());
     if search.limits_writes() && is_full && ctx.caller.session.source.is_none() {
-        return Err(Fault::error(OUT_OF_MEMORY));
+        return Err(NO_ROOM);
     }
     let mut locked = ctx.access.acquire(&key)?;
     let (_, mut indexes) = definitions::load(&mut locked, &key)?;
@@ -107,7 +113,7 @@ fn alter(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             && search.memory().is_full()
             && ctx.caller.session.source.is_none()
         {
-            return Err(Fault::error(OUT_OF_MEMORY));
+            return Err(NO_ROOM);
         }
         let new = StoredIndex::new(old.db, &old.name, definition.arguments());
         stored.iter_mut().filter(|it| it.id == old.id).for_each(|it| it.clone_from(&new));

@@ -15,6 +15,7 @@ use ferric_commands::table::{CommandEntry, Runs, Trait, keys_of};
 
 use crate::base::errors::OwnError;
 use crate::execution::cold::{self, Keyspace, MAX_COMMANDS};
+use crate::execution::memory::MAX_UNCHARGED_ARG_BYTES;
 use crate::execution::nested::{nested, refuse};
 use crate::execution::once;
 use crate::node::buffers::{CHARGE_STEP_BYTES, charge_client};
@@ -128,6 +129,7 @@ fn exec(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
 /// Runs the commands, unless a watched key has been changed.
 fn run(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
     ctx.bound(multi.len(), MAX_KEYS)?;
+    ctx.bound(multi.longest_command(), MAX_UNCHARGED_ARG_BYTES)?;
     if multi.entries().any(|entry| entry.command.group == "server") {
         // For commands that reply with the engine's statistics. Collecting them waits for every
         // shard.

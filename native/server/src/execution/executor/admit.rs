@@ -3,6 +3,7 @@
 use ferric_commands::eviction::EvictionOutcome;
 use ferric_commands::table::{self, CommandEntry, Flag, Trait};
 use ferric_engine::EarlierCommands;
+use ferric_engine::account::Purpose;
 use ferric_resp::Protocol;
 
 use super::batch::Batch;
@@ -13,7 +14,7 @@ use crate::execution::memory;
 use crate::execution::once;
 use crate::execution::redirect;
 use crate::execution::sentinel;
-use crate::node::buffers::{CHARGE_STEP_BYTES, charge_client};
+use crate::node::buffers::{CHARGE_STEP_BYTES, charge_client, queued_bytes};
 use crate::node::context::{Args, Outcome};
 use crate::node::discovery::Service;
 use crate::node::min_replicas::{lacks_replicas_for, requires_replicas};
@@ -183,19 +184,32 @@ impl Batch<'_> {
         self.session.note_multi();
     }
 
-    /// Charges a long queue to its client, unless it alone exceeds the limit.
+    /// Charges a long queue to its client, unless it exceeds the limit, alone or with the others.
+    /// It cannot wait for those, because they may be waiting for it.
     #[cold]
     fn charge_queue(&self) -> Outcome {
-        let account = self.server.engine().account();
-        let is_too_large =
-            |it: &Multi| it.bytes() as u64 > account.limit_with(it.longest_command() as u64);
-        if self.session.multi().is_some_and(is_too_large) && !self.is_already_decided() {
-            account.count_refusal();
-            return Err(memory::TOO_LARGE);
-        }
+        let Some(multi) = self.session.multi() else { return Ok(()) };
         self.session.note_multi();
-        charge_client(self.server, self.session.client());
-        Ok(())
+        let has_grown = charge_client(self.server, self.session.client());
+        let account = self.server.engine().account();
+        let limit = account.limit_with(multi.longest_command() as u64);
+        let own = multi.bytes() as u64;
+        // The rest is needed to run one of them.
+        let for_others = limit / 3 * 2;
+        let is_crowded = || {
+            account.bytes(Purpose::Clients) > for_others
+                && queued_bytes(self.server) > own + for_others
+        };
+        // A follower copies the queue into a round and a message before the leader can refuse it.
+        let copies = if self.leads { 1 } else { 3 };
+        let fault = match copies * own > limit {
+            _ if self.is_already_decided() => return Ok(()),
+            true => memory::TOO_LARGE,
+            false if has_grown && is_crowded() => memory::CROWDED,
+            false => return Ok(()),
+        };
+        account.count_refusal();
+        Err(fault)
     }
 
     /// Marks the transaction of a refused command as failed, so that EXEC aborts it. If EXEC itself

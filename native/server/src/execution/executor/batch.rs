@@ -17,6 +17,7 @@ use super::meter::Meter;
 use super::{Ran, find, reads};
 use crate::base::control::Control;
 use crate::base::progress::{Exclusive, Next, PinnedReply};
+use crate::execution::memory::MAX_UNCHARGED_ARG_BYTES;
 use crate::execution::scripts;
 use crate::node::context::Args;
 use crate::node::forward::drain::Permit;
@@ -80,6 +81,8 @@ pub(super) struct Batch<'c> {
     pub(super) is_current: bool,
     /// Bytes of input after the running command.
     pub(super) unread: usize,
+    /// The running command exceeds [`MAX_UNCHARGED_ARG_BYTES`].
+    pub(super) is_large: bool,
     pub(super) reading: reads::Reading,
     pub(super) follower_reads: u64,
     /// The first key of a recent command, hashed by the lookahead.
@@ -149,6 +152,7 @@ impl<'c> Batch<'c> {
             unrepeatable: 0,
             is_current: false,
             unread: 0,
+            is_large: false,
             reading: reads::Reading::No,
             follower_reads: 0,
             first_key: None,
@@ -231,6 +235,7 @@ impl<'c> Batch<'c> {
 
     /// Runs a command that the lookahead has left to the decoder. Stops if there is none.
     fn decode_and_run(&mut self, feed: &mut Feed<'_, '_>, slices: &mut ArgSlices) -> Ran {
+        let offered = feed.remaining();
         match feed.next() {
             Step::Command => {}
             Step::Incomplete { .. } => return Ran::Stopped(Next::Read),
@@ -249,7 +254,9 @@ impl<'c> Batch<'c> {
             }
         }
         self.unread = feed.remaining();
+        self.is_large = offered - self.unread > MAX_UNCHARGED_ARG_BYTES;
         let ran = slices.with(feed.args(), |args| self.dispatch(args));
+        self.is_large = false;
         if matches!(ran, Ran::Stopped(_)) {
             feed.unread();
         }

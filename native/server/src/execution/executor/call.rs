@@ -8,6 +8,7 @@ use crate::base::clock::{steady_ms, wall_clock_us};
 use crate::base::control::Control;
 use crate::base::errors::OwnError;
 use crate::base::progress::{Next, Progress};
+use crate::execution::memory::MAX_UNCHARGED_ARG_BYTES;
 use crate::node::context::Args;
 use crate::node::forward::drain::Permit;
 use crate::node::forward::replies::Resumed;
@@ -72,6 +73,8 @@ impl Server {
         let (start, now_us) = (out.len(), wall_clock_us());
         let mut batch = Batch::new(self, session, permit, out, long, now_us);
         batch.begin();
+        let arg_bytes: usize = args.iter().map(|arg| arg.len()).sum();
+        batch.is_large = arg_bytes > MAX_UNCHARGED_ARG_BYTES;
         let (next, stopped) = match batch.call_or_resume(args) {
             Ran::Done => (Next::Read, false),
             Ran::Streaming => unreachable!("a call takes only whole replies"),
@@ -85,7 +88,7 @@ impl Server {
             Next::Cold => batch.missing_of_command(args),
             _ => Missing::default(),
         };
-        let bytes = if stopped { 0 } else { args.iter().map(|arg| arg.len()).sum() };
+        let bytes = if stopped { 0 } else { arg_bytes };
         let now_ms = steady_ms();
         let (wait, took, exclusive) = batch.finish(&next, out, bytes, now_ms);
         drop(batch);

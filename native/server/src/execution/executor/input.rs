@@ -5,6 +5,7 @@ use ferric_engine::Missing;
 use super::batch::Batch;
 use super::limits::MAX_REPLY_BYTES;
 use super::not_leader;
+use super::upload::{self, MIN_UPLOAD_BYTES};
 use crate::base::clock::{steady_ms, wall_clock_us};
 use crate::base::control::Control;
 use crate::base::progress::{Next, PinnedReply, Progress};
@@ -78,6 +79,11 @@ impl Server {
         if session.is_closing() {
             return Progress::closed();
         }
+        if session.upload.is_some()
+            && let Some(progress) = upload::skip_refused(self, session, bytes, out, now_us)
+        {
+            return progress;
+        }
         if session.streamed.is_some() {
             return Progress::of(self.continue_streamed(session, (bytes, out), long, now_us));
         }
@@ -109,7 +115,7 @@ impl Server {
         {
             return progress;
         }
-        let Completed { progress, needs_lease, has_only_read } =
+        let Completed { mut progress, needs_lease, has_only_read } =
             run_batch(self, session, &permit, bytes, (out, pinned), long, now_us);
         let has_lapsed = needs_lease && !self.serves();
         // A stopped read is still in the input, behind the reads that are kept for repetition.
@@ -124,6 +130,13 @@ impl Server {
             session.forward.reads = Some(reads);
         }
         if !has_lapsed {
+            if session.upload.is_some()
+                || session.input.decoder.expected_bytes() >= MIN_UPLOAD_BYTES
+            {
+                let has_replied = out.len() > start;
+                progress.next =
+                    upload::pace(self, session, progress.next, bytes.len(), has_replied);
+            }
             return progress;
         }
         // Another node may be the leader by now, so these reads may be stale. Writes may or may not

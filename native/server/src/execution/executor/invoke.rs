@@ -71,7 +71,7 @@ impl<'c> Batch<'c> {
         let earlier = self.full.then(|| self.begin_on_full_disk(entry)).flatten();
         // Even on a thread that may block, most commands are short. Only those that ask for it get
         // snapshots of what they read.
-        if !entry.command.long {
+        if !(entry.command.long || self.is_large && entry.has(Flag::DenyOom)) {
             self.access.keep_locked(entry.is_quick && args.len() <= MAX_QUICK_ARGS);
             (outcome, control) = self.invoke(entry, args, false, run.as_deref_mut());
         }

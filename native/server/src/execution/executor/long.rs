@@ -6,7 +6,7 @@ use ferric_engine::account::{self, Purpose, Shortage, Work};
 use super::batch::Batch;
 use crate::base::control::Control;
 use crate::execution::memory::{self, HTTP_REPLY_COPIES, grant_reply};
-use crate::node::buffers::{charge_client, forget_sent_reply, note_reply};
+use crate::node::buffers::{charge_client, forget_sent_reply, note_reply, request_bytes};
 use crate::node::context::{Args, Fault, Outcome, Rerun};
 use crate::state::clients::Transport;
 use crate::state::transactions::Multi;
@@ -24,10 +24,11 @@ impl Batch<'_> {
             return self.attempt(entry, args, mark);
         }
         forget_sent_reply(self.session.client());
+        self.session.note_multi();
         charge_client(self.server, self.session.client());
         let engine = self.server.engine();
         let multi = self.session.multi();
-        let mut work = Work::begin(engine.account(), multi.map_or(0, Multi::bytes) as u64);
+        let mut work = Work::begin(engine.account(), request_bytes(self.session.client()));
         account::note_value(multi.map_or(0, Multi::longest_command));
         args.iter().for_each(|arg| account::note_value(arg.len()));
         account::grant(Purpose::Fetched, self.session.fetched.charged_bytes());
@@ -71,6 +72,7 @@ impl Batch<'_> {
         self.reply.set_meter(Some(meter));
         let mut control = None;
         let outcome = memory::limited(memory::refusable(entry, false), || {
+            memory::charge_arguments(entry, args)?;
             let invoked = self.invoke(entry, args, true, None);
             control = invoked.1;
             invoked.0

@@ -1,14 +1,19 @@
 //! Work that does not fit in memory is refused whole, and work that fits is not.
 
+use std::time::Duration;
+
 use ferric_engine::account::Purpose;
 use ferric_engine::io::sim::SimIo;
+use ferric_runtime::{sim, thread};
 
 use crate::base::clock::steady_ms;
 use crate::base::progress::Next;
+use crate::node::session::Session;
 use crate::testing::store::{Store, open_with, proceed, text};
 use crate::testing::{encode, local_peer};
 
 const MIB: usize = 1 << 20;
+const CROWDED: &str = "OOM other requests";
 const REFUSED: &str = "OOM the request needs more than the memory budget";
 
 /// Its requests may take 32 MiB, and `value` has one.
@@ -93,13 +98,143 @@ fn a_queue_beyond_the_limit_is_freed_and_its_transaction_aborts() {
 }
 
 #[test]
-fn input_is_charged_until_it_would_exhaust_the_container() {
+fn a_command_that_cannot_fit_is_dropped_as_it_arrives_and_aborts_its_transaction() {
     let mut store = store();
-    store.feed(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$400000000\r\n");
-    let part = vec![0; MIB];
-    let taken = (0..200).take_while(|_| store.feed(&part).1.next == Next::Read).count();
-    assert!((32..90).contains(&taken), "{taken}");
-    assert!(store.server.engine().account().bytes(Purpose::Clients) > 32 << 20);
+    let long = b"INCR n\r\n".repeat(5 * MIB);
+    let mut many = vec![&long[..MIB]; 41];
+    many[0] = b"MSET";
+    for command in [encode(&[b"SET", b"k", &long, b"NX"]), encode(&many)] {
+        store.write("MULTI; INCR n");
+        let (start, end) = command.split_at(command.len() - 1);
+        assert!(start.chunks(MIB).all(|part| store.feed(part).0.is_empty()));
+        assert!(store.server.engine().account().bytes(Purpose::Clients) < MIB as u64);
+        assert!(store.feed(&[end, b"EXEC\r\n"].concat()).0[1..].starts_with(REFUSED.as_bytes()));
+        assert!(store.feed(b"").0.starts_with(b"-EXECABORT"));
+        assert_eq!(store.say("GET n"), "0");
+    }
+}
+
+fn feed(store: &Store, session: &mut Session, input: &[u8]) -> Next {
+    store.server.execute(session, input, &mut Vec::new(), false).next
+}
+
+/// Three clients that have begun a SET, of which the last has to wait, and the rest of that SET.
+fn uploads(store: &Store) -> ([Session; 3], Vec<u8>) {
+    let mut start = encode(&[b"SET", b"k", &vec![b'v'; 5 * MIB]]);
+    let rest = start.split_off(100);
+    let sessions = [Next::Read, Next::Read, Next::Waiting].map(|expected| {
+        let mut session = store.server.connect(local_peer(3)).expect("accepted");
+        assert_eq!(feed(store, &mut session, &start), expected);
+        session
+    });
+    (sessions, rest)
+}
+
+#[test]
+fn a_large_command_waits_until_an_earlier_one_has_run() {
+    let mut store = store();
+    let ([mut first, _second, mut last], rest) = uploads(&store);
+    assert!(last.wait_for_job(Box::new(|| ())).is_none());
+    assert_eq!(store.say("INCR n"), "1");
+    assert_eq!(proceed(&store, &mut first, &rest).as_ref().map(text).as_deref(), Some("OK"));
+    assert!(last.wait_for_job(Box::new(|| ())).is_some());
+    assert_eq!(feed(&store, &mut last, b""), Next::Read);
+    assert_eq!(proceed(&store, &mut last, &rest).as_ref().map(text).as_deref(), Some("OK"));
+}
+
+#[test]
+fn a_stalled_upload_is_disconnected_only_while_others_wait() {
+    let store = store();
+    let ([first, second, mut last], _) = uploads(&store);
+    assert_eq!(store.server.dismiss(steady_ms() + 11_000), [first.id(), second.id()]);
+    drop((first, second));
+    assert_eq!(feed(&store, &mut last, b""), Next::Read);
+    assert!(store.server.dismiss(steady_ms() + 11_000).is_empty());
+}
+
+#[test]
+fn an_upload_that_has_waited_too_long_is_refused() {
+    sim::run(1, || {
+        let store = store();
+        let ([_first, _second, mut last], rest) = uploads(&store);
+        thread::sleep(Duration::from_secs(31));
+        assert_eq!(feed(&store, &mut last, b""), Next::Read);
+        assert!(text(&proceed(&store, &mut last, &rest).expect("a reply")).starts_with(CROWDED));
+    });
+}
+
+#[test]
+fn the_queues_of_all_transactions_share_the_limit() {
+    let mut store = store();
+    let set = encode(&[b"SET", b"key", &vec![b'v'; MIB]]);
+    let mut other = store.server.connect(local_peer(3)).expect("accepted");
+    proceed(&store, &mut other, &[b"MULTI\r\n".to_vec(), set.repeat(25)].concat());
+    store.write("MULTI; INCR n; EXEC; MULTI");
+    assert!(store.feed(&set).0[1..].starts_with(CROWDED.as_bytes()));
+}
+
+#[test]
+fn a_write_whose_copies_do_not_fit_has_no_effect() {
+    let mut store = store();
+    let text = format!("\"{}\"", "x".repeat(100_000));
+    let nested = format!("[{}0]", "[[[[[[[[0]]]]]]]],".repeat(100_000));
+    store.write(&format!("JSON.SET doc $ [{}\"\"]", "\"\",".repeat(500)));
+    store.write(&format!("RPUSH ids{}", " ue".repeat(20)));
+    let commands: [&[&[u8]]; 5] = [
+        &[b"HSET", b"new", b"field", &vec![b'v'; 25 * MIB]],
+        &[b"JSON.SET", b"new", b"$", nested.as_bytes()],
+        &[b"JSON.SET", b"doc", b"$[*]", text.as_bytes()],
+        &[b"JSON.STRAPPEND", b"doc", b"$[*]", text.as_bytes()],
+        &[b"SORT", b"ids", b"ALPHA", b"GET", b"val*", b"STORE", b"new"],
+    ];
+    for (number, command) in commands.into_iter().enumerate() {
+        assert!(send(&store, command).starts_with(REFUSED), "{number}");
+        assert_eq!([store.say("EXISTS new"), store.say("JSON.STRLEN doc $[0]")], ["0", "0"]);
+    }
+}
+
+#[test]
+fn messages_of_a_script_are_charged() {
+    let script = "local v = redis.call('GET', 'value') \
+        for i = 1, 40 do redis.call('PUBLISH', 'news', v) end";
+    assert!(eval(&store(), script).starts_with(REFUSED));
+}
+
+#[test]
+fn a_value_stops_growing_while_it_can_still_be_read() {
+    let mut store = store();
+    store.write("JSON.SET doc $ []");
+    let part = format!("\"{}\"", "x".repeat(2 * MIB));
+    for start in [&[&b"APPEND"[..], b"text"][..], &[b"JSON.ARRAPPEND", b"doc", b"$"]] {
+        let command = [start, &[part.as_bytes()]].concat();
+        let refusal = (0..20).map(|_| send(&store, &command)).find(|it| it.starts_with("OOM"));
+        assert!(refusal.is_some_and(|it| it.contains("too large to load")));
+    }
+    assert!(send(&store, &[b"GET", b"text"]).starts_with("\"xx"));
+    assert!(send(&store, &[b"JSON.GET", b"doc"]).starts_with("[\"xx"));
+    store.write("JSON.DEL doc $[0]; DEL doc text");
+}
+
+#[test]
+fn a_dump_beyond_the_container_is_refused_and_its_value_stays_readable() {
+    let mut store = store();
+    (0..50).for_each(|_| _ = send(&store, &[b"RPUSH", b"list", &vec![b'v'; MIB]]));
+    assert!(send(&store, &[b"DUMP", b"list"]).starts_with(REFUSED));
+    assert!(store.say("LINDEX list 7").starts_with("vvv"));
+}
+
+#[test]
+fn a_large_result_of_sets_without_pages_is_stored_in_pages() {
+    for command in ["SUNIONSTORE to s s", "ZUNIONSTORE to 2 s z", "ZRANGESTORE to z 0 -1"] {
+        let mut store = open_with(SimIo::new(), |options| options.max_memory = 36 << 20);
+        let fill = "for i = 1, 600 do local m = i .. ('0123456789'):rep(850) \
+            redis.call('SADD', 's', m) redis.call('ZADD', 'z', i, m) end return 1";
+        assert_eq!(eval(&store, fill), "1");
+        assert_eq!(store.server.engine().stats().page_records, 0);
+        assert_eq!(store.say(command), "600");
+        assert!(store.server.engine().stats().page_records > 0, "{command}");
+        assert_eq!(store.say("ZINTERCARD 2 to s"), "600");
+    }
 }
 
 #[test]

@@ -45,6 +45,7 @@ mod serve;
 mod streamed;
 #[cfg(test)]
 mod tests;
+mod upload;
 
 use ferric_commands::table::{self, CommandEntry};
 

@@ -76,8 +76,9 @@ fn note_writer(
     command: (&CommandEntry, Args<'_>),
 ) -> bool {
     let memory = server.search().memory();
+    let is_importer = session.is_replaying() || session.client().is_importer();
     let import = find_write(session, command, false, &mut |write| {
-        let is_import = session.is_replaying() || write.entry.full_name.starts_with("restore");
+        let is_import = is_importer || write.entry.full_name.starts_with("restore");
         is_import.then(|| write.grown(server, access))?
     });
     if memory.is_cache() {

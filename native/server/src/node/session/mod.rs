@@ -5,6 +5,7 @@ mod messages;
 mod running;
 pub(crate) mod streaming;
 mod transaction;
+pub(crate) mod upload;
 mod waiting;
 
 use std::sync::Arc;
@@ -119,6 +120,7 @@ pub struct Session {
     pub(crate) streamed: Option<Box<StreamedReply>>,
     pub(crate) reply_mode: ReplyMode,
     pub(crate) input: Input,
+    pub(crate) upload: Option<Box<upload::Upload>>,
     pub(crate) forward: Forward,
     pub(crate) freshness: Freshness,
 }
@@ -179,6 +181,7 @@ impl Session {
             streamed: None,
             reply_mode: ReplyMode::On,
             input: Input::default(),
+            upload: None,
             forward: Forward::default(),
         }
     }

@@ -197,7 +197,8 @@ impl Session {
         if let Some(slot) = self.forward.awaited() {
             return slot.wait(waker);
         }
-        match self.freshness.awaited().or(self.running.job.as_ref()) {
+        let upload = self.upload.as_ref().and_then(|upload| upload.awaited());
+        match upload.or(self.freshness.awaited()).or(self.running.job.as_ref()) {
             Some(job) => job.wait(waker),
             None => Some(waker),
         }

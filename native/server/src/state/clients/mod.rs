@@ -1,5 +1,6 @@
 //! The registry of connected clients, for CLIENT LIST, CLIENT KILL and INFO.
 
+pub(crate) mod intake;
 pub mod output_limits;
 pub(crate) mod pause;
 mod revocation;
@@ -22,6 +23,10 @@ use crate::state::pubsub::mailbox::{MailEvent, Mailbox, Message, PutOutcome};
 use crate::state::tracking::mode::Mode;
 use crate::state::uncommitted::{Commit, Hold, Holder};
 use output_limits::OutputLimit;
+
+/// The name of `import`'s connections, whose writes evict nothing for a search index. A name reaches
+/// the leader through followers of every release.
+pub const IMPORTER_NAME: &str = "ferricstore-import";
 
 /// How a client reaches the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -124,8 +129,11 @@ pub struct Client {
     pub(crate) unsent: AtomicUsize,
     /// The peak of `unsent` since it was last 0, because a long reply is freed only as a whole.
     pub(crate) reply_bytes: AtomicUsize,
-    /// What the application holds for the client: the replies of an HTTP pipeline.
-    pub(crate) collected_bytes: AtomicUsize,
+    /// What the application holds for an HTTP client: request bodies, and the response so far.
+    pub(crate) body_bytes: AtomicUsize,
+    pub(crate) collected: Mutex<Charge>,
+    /// It has been granted memory for a command that it has yet to complete.
+    pub(crate) is_uploading: AtomicBool,
     /// Its buffers in the memory account.
     pub(crate) charge: Mutex<Charge>,
     /// Since when `unsent` has exceeded the soft limit, in milliseconds; 0 while it does not.
@@ -187,7 +195,9 @@ impl Client {
             mailbox: Mailbox::default(),
             unsent: AtomicUsize::new(0),
             reply_bytes: AtomicUsize::new(0),
-            collected_bytes: AtomicUsize::new(0),
+            body_bytes: AtomicUsize::new(0),
+            collected: Mutex::new(Charge::new(Purpose::Replies)),
+            is_uploading: AtomicBool::new(false),
             charge: Mutex::new(Charge::new(Purpose::Clients)),
             slow_since_ms: AtomicU64::new(0),
             streamed_ms: AtomicU64::new(0),
@@ -476,6 +486,11 @@ impl Client {
         self.buffered.load(Relaxed) + self.queued.load(Relaxed)
     }
 
+    /// See [`IMPORTER_NAME`].
+    pub(crate) fn is_importer(&self) -> bool {
+        self.identity.lock().name == IMPORTER_NAME
+    }
+
     pub(crate) fn receives_messages(&self) -> bool {
         self.is_subscriber() || self.monitor.load(Relaxed)
     }
@@ -505,6 +520,7 @@ pub struct Clients {
     /// Clients that have been disconnected for the size of their input, and of their output.
     pub(crate) input_overflows: AtomicU64,
     pub(crate) output_overflows: AtomicU64,
+    pub(crate) intake: Arc<intake::Intake>,
 }
 
 #[derive(Default)]

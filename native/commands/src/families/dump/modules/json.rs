@@ -7,6 +7,7 @@ use minicbor::Decoder;
 use minicbor::data::Type;
 
 use super::{Built, MALFORMED, built};
+use crate::stored::charge_copies;
 
 // Node types of version 0.
 const NULL: u64 = 0x01;
@@ -37,7 +38,10 @@ pub(super) fn build(version: u16, data: &mut Data<'_>) -> Result<Built, Error> {
 }
 
 fn parse(bytes: &[u8]) -> Result<Json, Error> {
-    str::from_utf8(bytes).ok().and_then(|bytes| text::parse(bytes).ok()).ok_or(MALFORMED)
+    let text = str::from_utf8(bytes).map_err(|_| MALFORMED)?;
+    // The executor replaces the error of a command that was denied memory.
+    text::parse_within(text, &mut |bytes| charge_copies(bytes as u64).is_ok())
+        .map_err(|_| MALFORMED)
 }
 
 fn utf8(bytes: Vec<u8>) -> Result<String, Error> {

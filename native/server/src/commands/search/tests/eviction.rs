@@ -179,13 +179,13 @@ fn a_swap_that_brings_too_many_documents_evicts_none() {
 
 #[test]
 fn an_import_into_a_full_index_is_refused_and_evicts_nothing() {
-    for is_log in [true, false] {
+    for start in ["FERRICSTORE.REPLAY ON", "CLIENT SETNAME ferricstore-import", "PING"] {
         let _simulation = simulated();
         let mut store = cache("allkeys-lru");
         fill(&mut store, 10);
         let Value::Bulk(dump) = store.ask("DUMP d:0") else { panic!("no dump") };
-        store.write(if is_log { "FERRICSTORE.REPLAY ON" } else { "PING" });
-        let import = |number: usize| match is_log {
+        store.write(start);
+        let import = |number: usize| match start != "PING" {
             true => put(&mut store, number),
             false => {
                 text(&store.ask_with(&[b"RESTORE", format!("d:{number}").as_bytes(), b"0", &dump]))

@@ -24,18 +24,21 @@ fn exhausted() -> (Store, usize) {
 }
 
 #[test]
+fn a_refused_definition_does_not_advise_an_eviction_policy() {
+    let (mut store, _) = exhausted();
+    for command in ["FT.CREATE j SCHEMA a TAG", "FT.ALTER i SCHEMA ADD a TAG"] {
+        let reply = store.say(command);
+        assert!(reply.starts_with("OOM search") && !reply.contains("policy"), "{reply}");
+    }
+}
+
+#[test]
 fn writes_that_could_grow_a_full_index_are_refused() {
     let (mut store, _) = exhausted();
     store.write("HSET other a 1; SET d:text 1; EXPIRE d:0 1000; SELECT 1; HSET d:new n 1");
     assert_eq!(store.say("MOVE d:new 0"), OUT_OF_MEMORY);
     store.write("SELECT 0");
-    let writes = [
-        "HSET d:0 tag b",
-        "HSET d:new views 1",
-        "RENAME other d:new",
-        "COPY other d:new",
-        "FT.CREATE j SCHEMA a TAG",
-    ];
+    let writes = ["HSET d:0 tag b", "HSET d:new views 1", "RENAME other d:new", "COPY other d:new"];
     writes.iter().for_each(|write| assert_eq!(store.say(write), OUT_OF_MEMORY, "{write}"));
     assert!(store.exec("SET first 1; HSET d:new n 1").starts_with("EXECABORT"));
     assert!(store.eval("return redis.call('HSET', 'd:new', 'n', 1)").starts_with("OOM search"));
