@@ -83,12 +83,27 @@ defmodule FerricStore.Cluster.MovePlan do
       with :ok <- check_settings(id, leaders[id], sources),
            :ok <- check_durability(answers, sources),
            :ok <- check_replicas(id),
-           {:ok, more} <- Capacity.check(id, received, running) do
+           {:ok, more} <- Capacity.check(id, needing_room(moves, id), running) do
         {:cont, {:value, warnings ++ more}}
       else
         failure -> {:halt, failure}
       end
     end)
+  end
+
+  @doc "Puts the moves to the groups that grow most first, so that full groups give before they get."
+  @spec order([t()]) :: [t()]
+  def order(moves), do: Enum.sort_by(moves, &{-growth(&1.target, moves), &1.target})
+
+  @doc """
+  The moves to a group, unless it has given away more before the first one. Its present limits say
+  nothing about that time, so they are left to the running move.
+  """
+  @spec needing_room([t()], non_neg_integer()) :: [t()]
+  def needing_room(moves, id) do
+    earlier = Enum.take_while(moves, &(&1.target != id))
+    received = Enum.filter(moves, &(&1.target == id))
+    if growth(id, earlier ++ received) < 0, do: [], else: received
   end
 
   defp sum(moves, field), do: moves |> Enum.map(& &1[field]) |> Enum.sum()
@@ -147,10 +162,12 @@ defmodule FerricStore.Cluster.MovePlan do
     lines ++ ["afterwards: #{afterwards}" | Enum.map(warnings, &"WARNING: #{elem(&1, 2)}")]
   end
 
-  defp bytes_after(id, moves, leaders) do
+  defp bytes_after(id, moves, leaders), do: max((leaders[id].bytes || 0) + growth(id, moves), 0)
+
+  defp growth(id, moves) do
     gained = moves |> Enum.filter(&(&1.target == id)) |> sum(:bytes)
     lost = moves |> Enum.filter(&(&1.source == id)) |> sum(:bytes)
-    max((leaders[id].bytes || 0) + gained - lost, 0)
+    gained - lost
   end
 
   defp mebibytes(bytes), do: div(bytes, @mebibyte)

@@ -66,8 +66,10 @@ defmodule FerricStore.Cluster.Rebalance do
   defp plan(leaders, sizes, {weights, min_total}, leaving) do
     groups = for {id, %{record: it}} <- leaders, not it.closed, do: {id, Groups.slots(it.slots)}
 
-    for move <- Native.move_plan(groups, weights, min_total, leaving),
-        do: MovePlan.new(move, sizes)
+    groups
+    |> Native.move_plan(weights, min_total, leaving)
+    |> Enum.map(&MovePlan.new(&1, sizes))
+    |> MovePlan.order()
   end
 
   @doc "See `FerricStore.Cluster.remove_group/2`."
