@@ -73,9 +73,6 @@ impl Run {
     fn connect(&mut self, number: usize) -> Caller {
         let transport = if number == 0 { Transport::Embedded } else { Transport::Tcp };
         let node = self.random.usize(..self.world.servers.len());
-        // A new group need not serve clients during its copy.
-        let is_new = self.world.servers[node].groups().routes.load().record.is_provisional();
-        let node = if is_new { 0 } else { node };
         self.connections += 1;
         let client = Client::new(&self.world, node, transport);
         Caller { client, connection: self.connections, due: VecDeque::new() }
@@ -169,13 +166,18 @@ impl Run {
             720..850 if self.callers[number].due.len() < 6 => self.begin(number),
             850..865 if self.splitting.parent > 0 && self.splitting.steps == Splitting::STEPS => {
                 self.step_move();
+                // Its reviews go by the real clock, by which a missing leader has long timed out.
+                self.world.review();
             }
             850..880 => world.commit(),
             880..910 => world.review(),
             910..940 => world.exchange(),
             940..958 => world.connect(),
             958..973 if world.leader.is_none() => world.elect(random.usize(..NODES)),
-            973..978 => _ = self.step_split(),
+            973..978 => {
+                self.step_split();
+                self.world.review();
+            }
             978..980 => world.depose(!has_faults || random.u8(..4) == 0),
             980..984 if self.callers[number].due.is_empty() => {
                 self.callers[number] = self.connect(number)
