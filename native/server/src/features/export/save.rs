@@ -67,6 +67,14 @@ pub fn save_if_due(server: &Server) {
         && server.config().is_save_due(time::since(since).as_secs(), || unsaved_changes(server))
         && let Some(finish) = server.node.saves.start_alone()
     {
+        if server.groups().is_sharded() {
+            // A job that only copies the file would not notice that it has become incomplete.
+            let why = "the save schedule would write only this group's keys: set save \"\", and \
+                       send BGSAVE to the Redis Cluster port of a node in each group";
+            log::error!("{why}");
+            server.node.saving.history.lock().ended = Some(time::now());
+            return finish(Err(why.into()));
+        }
         start_save(server, path, finish);
     }
 }

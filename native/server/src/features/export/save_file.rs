@@ -1,10 +1,12 @@
 //! Replaces the RDB file of SAVE and BGSAVE, without filling the disk or losing another's file.
 
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+use ferric_runtime::sync::Mutex;
 
 use super::OutputFile;
 use crate::node::server::Server;
@@ -23,6 +25,7 @@ pub(crate) struct SaveFile {
     path: PathBuf,
     data_dir: PathBuf,
     record: acl::File,
+    lock: Arc<Mutex<Option<File>>>,
     /// The engine's disk reserve.
     pub(super) reserve_bytes: u64,
 }
@@ -31,7 +34,8 @@ impl SaveFile {
     pub(super) fn new(server: &Server, path: &Path) -> SaveFile {
         let data_dir = PathBuf::from(&server.config().options().data_dir);
         let record = acl::File::new(Arc::clone(server.node.settings.io()), data_dir.join(RECORD));
-        SaveFile { path: path.to_owned(), data_dir, record, reserve_bytes: 0 }
+        let lock = Arc::clone(&server.node.saving.lock);
+        SaveFile { path: path.to_owned(), data_dir, record, lock, reserve_bytes: 0 }
     }
 
     /// Writes the file, for which `encode` produces `length` bytes.
@@ -52,11 +56,30 @@ impl SaveFile {
         if earlier.as_ref().is_some_and(|it| !it.is_file()) {
             return Err(io::Error::other("it is not a regular file"));
         }
+        self.claim()?;
         let output = OutputFile::create(&self.path)?;
         if let Some(earlier) = earlier {
             output.partial().set_permissions(earlier.permissions())?;
         }
         Ok(output)
+    }
+
+    /// Keeps a copy of this store that has the same settings from replacing the file. The data
+    /// directory has a lock of its own.
+    fn claim(&self) -> io::Result<()> {
+        let mut lock = self.lock.lock();
+        if lock.is_some() || self.path.parent() == Some(&self.data_dir) {
+            return Ok(());
+        }
+        let file = File::create(self.path.with_added_extension("lock"))?;
+        file.try_lock().map_err(|error| match error {
+            TryLockError::Error(error) => error,
+            TryLockError::WouldBlock => io::Error::other(
+                "another running server saves there; give each its own rdb-dir or dbfilename",
+            ),
+        })?;
+        *lock = Some(file);
+        Ok(())
     }
 
     fn check_space(&self, output: &OutputFile, length: u64) -> io::Result<()> {

@@ -14,6 +14,7 @@ use super::tests::load;
 use crate::base::control::Control;
 use crate::base::options::ServerOptions;
 use crate::base::progress::Next;
+use crate::state::groups::routes::Routes;
 use crate::state::redis_files::RedisFiles;
 use crate::testing::Fixture;
 
@@ -25,10 +26,17 @@ struct Scene {
 
 impl Scene {
     fn new(save_rdb: &str) -> Scene {
+        Scene::saving_to(save_rdb, "")
+    }
+
+    fn saving_to(save_rdb: &str, rdb_dir: &str) -> Scene {
         let dir = TempDir::new();
         let options = ServerOptions {
             data_dir: dir.path().display().to_string(),
-            parameters: vec![("save-rdb".into(), save_rdb.into())],
+            parameters: vec![
+                ("save-rdb".into(), save_rdb.into()),
+                ("rdb-dir".into(), rdb_dir.into()),
+            ],
             ..ServerOptions::default()
         };
         let mut store = Fixture::with(options, |_| {});
@@ -148,4 +156,30 @@ fn dbfilename_cannot_name_a_file_of_the_store() {
         let parameters = [("save-rdb".into(), "yes".into()), ("dbfilename".into(), name.into())];
         assert!(RedisFiles::new("/data", &parameters).is_err(), "{name}");
     }
+}
+
+#[test]
+fn a_second_server_with_the_same_settings_cannot_replace_the_file() {
+    let shared = TempDir::new();
+    let [mut first, mut second] =
+        [(); 2].map(|()| Scene::saving_to("yes", &shared.path().display().to_string()));
+    assert_eq!(first.run("SAVE").0, "+OK\r\n");
+    assert!(second.run("SAVE").0.contains("another running server saves there"));
+    assert_eq!(first.run("SAVE").0, "+OK\r\n");
+}
+
+#[test]
+fn the_schedule_does_not_replace_a_whole_file_with_one_groups_keys() {
+    let mut scene = Scene::new("yes");
+    scene.run("SAVE");
+    scene.store.run("SET k 2");
+    let server = &scene.store.server;
+    server.config().set(&[(b"save", b"1 1")]).expect("set");
+    server.node.saving.history.lock().ended = Some(time::now() - Duration::from_secs(1));
+    let mut routes = Routes::new(&Default::default(), "node");
+    routes.is_sharded = true;
+    server.groups().routes.store(routes.into());
+    save_if_due(server);
+    assert!(scene.shows("rdb_last_bgsave_status:err"));
+    assert_eq!(scene.saved_value(), "1");
 }

@@ -24,6 +24,8 @@ pub(crate) struct Slots(pub(crate) [Arc<AtomicBool>; MAX_EXPORTS]);
 /// The saves that write an RDB file.
 #[derive(Default)]
 pub(crate) struct Saving {
+    /// The lock beside the file, once this server has taken it.
+    pub(crate) lock: Arc<Mutex<Option<std::fs::File>>>,
     /// The latest save, which is cancelled when the server closes.
     pub(crate) transfer: Mutex<Option<Transfer>>,
     pub(crate) history: Arc<Mutex<SaveHistory>>,
