@@ -8,6 +8,7 @@ use ferric_runtime::random::HashMap;
 use ferric_sharding::Map;
 
 use super::{Endpoint, HEARTBEAT_MS, SUSPECT_MS, send_map};
+use crate::node::buffers::{charge_buffers, charge_client};
 use crate::node::catalog::Catalog;
 use crate::node::catalog::libraries::note_libraries;
 use crate::node::forward::listeners::{disconnect_listeners, receive_in_order};
@@ -86,6 +87,23 @@ impl Outbound {
         receive_in_order(server, self.id, arrival);
     }
 
+    /// Keeps a part of a large reply, and charges it to its client.
+    fn add_part(&mut self, server: &Server, stream: u64, bytes: &[u8]) {
+        if let Some(client) = server.clients().get(stream) {
+            client.relayed_bytes.fetch_add(bytes.len(), Relaxed);
+            if self.link.is_own() {
+                // This may be a client's thread, in the middle of its call.
+                charge_client(server, &client);
+            } else {
+                charge_buffers(server, &client);
+            }
+        } else if !self.link.streams.lock().contains_key(&stream) {
+            self.parts.remove(&stream);
+            return;
+        }
+        self.parts.entry(stream).or_default().extend_from_slice(bytes);
+    }
+
     fn handle(&mut self, server: &Server, message: Message<'_>) -> Result<(), LinkError> {
         let sending = || Sending::now(server.config());
         match message {
@@ -121,9 +139,7 @@ impl Outbound {
                     (update.timeout_ms, update.extra) = (timeout_ms, extra.to_vec());
                 });
             }
-            Message::ReplyPart { stream, bytes } => {
-                self.parts.entry(stream).or_default().extend_from_slice(bytes);
-            }
+            Message::ReplyPart { stream, bytes } => self.add_part(server, stream, bytes),
             Message::Status {
                 role,
                 leadership,

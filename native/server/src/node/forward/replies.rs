@@ -84,6 +84,7 @@ impl Server {
             take_mail(session, out);
         }
         if !replies.is_empty() {
+            session.client().relayed_bytes.store(0, Relaxed);
             note_answered(self, session, left, Duration::from_nanos(took_ns), replies.len());
             let round = &mut session.forward.round;
             match round.purpose {
@@ -147,6 +148,9 @@ fn resume_scattered(
     let Some(mut scatter) = session.forward.round.scatter.take() else { return Resumed::Ready };
     let start = out.len();
     let stage = scatter.advance((server, session), out);
+    if out.len() > start {
+        session.client().relayed_bytes.store(0, Relaxed);
+    }
     let round = &mut session.forward.round;
     if round.purpose != Purpose::Commands {
         round.kept.extend(out.drain(start..));
@@ -282,6 +286,7 @@ fn continue_round(session: &mut Session, stage: Option<Stage>, extra: Vec<u8>) -
 fn end_round(session: &mut Session, stage: Stage, extra: Vec<u8>, out: &mut Vec<u8>) -> Resumed {
     let mut round = std::mem::take(&mut session.forward.round);
     session.client().set_blocked(false);
+    session.client().relayed_bytes.store(0, Relaxed);
     let is_revoked = session.client().end_forwarding();
     if matches!(stage, Stage::Closed | Stage::Lost) {
         session.forward.unbind();

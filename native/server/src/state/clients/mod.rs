@@ -131,6 +131,8 @@ pub struct Client {
     pub(crate) reply_bytes: AtomicUsize,
     /// What the application holds for an HTTP client: request bodies, and the response so far.
     pub(crate) body_bytes: AtomicUsize,
+    /// The parts of large replies that have arrived from other nodes, and wait for the rest.
+    pub(crate) relayed_bytes: AtomicUsize,
     pub(crate) collected: Mutex<Charge>,
     /// It has been granted memory for a command that it has yet to complete.
     pub(crate) is_uploading: AtomicBool,
@@ -196,6 +198,7 @@ impl Client {
             unsent: AtomicUsize::new(0),
             reply_bytes: AtomicUsize::new(0),
             body_bytes: AtomicUsize::new(0),
+            relayed_bytes: AtomicUsize::new(0),
             collected: Mutex::new(Charge::new(Purpose::Replies)),
             is_uploading: AtomicBool::new(false),
             charge: Mutex::new(Charge::new(Purpose::Clients)),
@@ -334,7 +337,8 @@ impl Client {
     pub(crate) fn memory(&self) -> usize {
         let buffers = self.input_bytes() + self.output_bytes();
         let kept = self.multi_bytes.load(Relaxed) + self.registration_bytes.load(Relaxed);
-        size_of::<Client>() + buffers + kept
+        // Relayed parts are copied once more when they are joined.
+        size_of::<Client>() + buffers + kept + 2 * self.relayed_bytes.load(Relaxed)
     }
 
     /// Memory of the input buffers, in bytes.

@@ -1,6 +1,9 @@
 //! Sends large replies in parts, interleaved with the link's other messages.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
+
+use ferric_engine::account::{Account, Charge, Purpose};
 
 use crate::state::forward::wire::Message;
 
@@ -9,7 +12,7 @@ const PART_BYTES: usize = 128 << 10;
 
 enum Unsent {
     /// The beginning of a reply, and how much of it has been sent.
-    Parts(Vec<u8>, usize),
+    Parts { replies: Vec<u8>, sent: usize, _charge: Charge },
     /// An encoded message that has to follow those parts.
     Message(Vec<u8>),
 }
@@ -32,12 +35,15 @@ impl LargeReplies {
     }
 
     /// Takes all but the last byte of large `replies`; that byte must stay in the reply message.
-    pub(super) fn split(&mut self, stream: u64, replies: &mut Vec<u8>) {
+    pub(super) fn split(&mut self, stream: u64, replies: &mut Vec<u8>, account: &Arc<Account>) {
         if !self.is_enabled || replies.len() <= PART_BYTES {
             return;
         }
         let last = replies.split_off(replies.len() - 1);
-        let parts = Unsent::Parts(std::mem::replace(replies, last), 0);
+        let mut charge = Charge::new(Purpose::Clients);
+        charge.set(account, replies.len() as u64);
+        let replies = std::mem::replace(replies, last);
+        let parts = Unsent::Parts { replies, sent: 0, _charge: charge };
         match self.queue(stream) {
             Some(queue) => queue.push_back(parts),
             None => self.streams.push_back((stream, VecDeque::from([parts]))),
@@ -56,7 +62,7 @@ impl LargeReplies {
     /// Appends one part of the stream whose turn it is, and the messages that only waited for it.
     pub(super) fn send_next(&mut self, out: &mut Vec<u8>) {
         let Some((stream, mut queue)) = self.streams.pop_front() else { return };
-        if let Some(Unsent::Parts(replies, sent)) = queue.front_mut() {
+        if let Some(Unsent::Parts { replies, sent, .. }) = queue.front_mut() {
             let end = replies.len().min(*sent + PART_BYTES);
             Message::ReplyPart { stream, bytes: &replies[*sent..end] }.encode(out);
             *sent = end;

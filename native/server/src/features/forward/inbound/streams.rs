@@ -343,7 +343,7 @@ impl Inbound {
         }
         let Wait { deadline_ms, since_us } = wait.unwrap_or_default();
         let (took_ns, timeout_ms) = (took.as_nanos() as u64, time_until(deadline_ms));
-        self.large_replies.split(id, replies);
+        self.large_replies.split(id, replies, self.server.engine().account());
         let message = Message::Reply {
             stream: id,
             stage,

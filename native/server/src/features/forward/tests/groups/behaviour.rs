@@ -64,6 +64,23 @@ fn an_embedded_call_reaches_any_group() {
 }
 
 #[test]
+fn a_relayed_reply_is_charged_until_its_client_has_it() {
+    let (mut world, [mut client]) = two_groups([1]);
+    client.run(&mut world, "SETRANGE a 999999 x; SETRANGE b 999999 y");
+    let charged = |world: &World| {
+        world.servers[1].engine().account().bytes(ferric_engine::account::Purpose::Clients)
+    };
+    client.send("MGET a b");
+    client.step(&world);
+    world.servers[1].flush_forwarded();
+    (0..20).for_each(|_| world.exchange());
+    assert!(charged(&world) > 2_000_000, "{}", charged(&world));
+    client.run(&mut world, "PING");
+    world.servers[1].dismiss(crate::base::clock::steady_ms());
+    assert!(charged(&world) < 1_000_000, "{}", charged(&world));
+}
+
+#[test]
 fn large_replies_of_several_groups_arrive_whole() {
     let (mut world, [mut client]) = two_groups([1]);
     assert_eq!(
