@@ -156,7 +156,7 @@ mod tests {
         if pattern.first() == Some(&b'*') {
             return matches_slowly(&pattern[1..], text) || matches_slowly(pattern, rest);
         }
-        (Matcher { fold_case: false })
+        (Matcher { fold_case: false, is_utf8: false })
             .element(pattern, byte)
             .is_some_and(|length| matches_slowly(&pattern[length..], rest))
     }
