@@ -10,6 +10,7 @@
 //! moves and of added and removed groups. If the count has changed, the scan begins again. The
 //! source of a move that matters is yet to be asked, and answers only a node that knows of the move.
 
+use crate::Retired;
 use crate::map::{Group, GroupId, MAX_GROUPS, Map};
 use crate::slots::SLOTS;
 
@@ -66,18 +67,28 @@ impl ScanVisit {
     }
 }
 
-/// The IDs that have ever been used, in ascending order.
+/// The groups that have or have had slots. The others have no keys, and a node can learn of them at
+/// any time, so they must not change what a cursor means.
+fn groups_of(map: &Map) -> impl Iterator<Item = &Group> {
+    map.groups().iter().filter(|group| !group.slots.is_empty() || group.handovers > 0)
+}
+
+fn retired_of(map: &Map) -> impl Iterator<Item = &Retired> {
+    map.retired().iter().filter(|group| group.handovers > 0)
+}
+
+/// The IDs of all groups that have ever had slots, in ascending order.
 fn ids_of(map: &Map) -> Vec<GroupId> {
-    let retired = map.retired().iter().map(|group| group.id);
-    let mut ids: Vec<GroupId> = map.groups().iter().map(Group::id).chain(retired).collect();
+    let retired = retired_of(map).map(|group| group.id);
+    let mut ids: Vec<GroupId> = groups_of(map).map(Group::id).chain(retired).collect();
     ids.sort_unstable();
     ids
 }
 
 /// The field for the group at this place. It skips the IDs, which cursors with a slot have.
 fn field_of(map: &Map, ids: &[GroupId], place: usize) -> u16 {
-    let current = map.groups().iter().map(|group| group.handovers + 1);
-    let count: u64 = current.chain(map.retired().iter().map(|it| it.handovers + 2)).sum();
+    let current = groups_of(map).map(|group| group.handovers + 1);
+    let count: u64 = current.chain(retired_of(map).map(|it| it.handovers + 2)).sum();
     let number = ((count % COUNTS) as usize * MAX_GROUPS + place) as u16;
     ids.iter().fold(number, |field, id| field + u16::from(*id <= field))
 }
@@ -109,7 +120,8 @@ impl ScanCursor {
     }
 
     fn visit_by_place(self, map: &Map) -> Option<ScanVisit> {
-        let (ids, groups) = (ids_of(map), map.groups());
+        let ids = ids_of(map);
+        let groups: Vec<&Group> = groups_of(map).collect();
         // A map with a gap lacks a group.
         let known = groups.iter().fold(crate::SlotSet::default(), |all, it| all.union(&it.slots));
         if known.len() < usize::from(SLOTS) {
@@ -123,7 +135,7 @@ impl ScanCursor {
             true => ScanCursor { field: field_of(map, &ids, place + 1), local: START },
             false => ScanCursor::default(),
         };
-        let (Group { id, epoch, .. }, field) = (&groups[place], field_of(map, &ids, place));
+        let (Group { id, epoch, .. }, field) = (groups[place], field_of(map, &ids, place));
         let local = if local == START { 0 } else { local };
         Some(ScanVisit { group: *id, epoch: *epoch, local, is_skipped: false, field, next })
     }
@@ -177,6 +189,19 @@ mod tests {
             let cursor = ScanCursor { field: (local % 16384) as u16, local };
             assert_eq!(ScanCursor::unpack(cursor.pack()), cursor);
         }
+    }
+
+    #[test]
+    fn nodes_that_know_different_empty_groups_agree_on_a_cursor() {
+        let [first, second] = [1, 8192].map(|id| {
+            let mut map = Map::default();
+            map.offer(&Group::of_split(1, crate::SlotSet::all(), 1));
+            map.offer(&Group { id, cluster: 2, ..Group::default() });
+            map
+        });
+        let cursor = ScanCursor::default().visit(&first).expect("a whole map").after(7);
+        let visit = cursor.visit(&second).expect("a whole map");
+        assert_eq!((visit.group, visit.local), (0, 7));
     }
 
     #[test]
