@@ -32,12 +32,14 @@ pub struct Watch {
     registry: Arc<Watches>,
     watcher: Arc<Watcher>,
     keys: Vec<WatchedKey>,
+    /// Where each is in `keys`.
+    positions: HashMap<(u16, Arc<[u8]>), usize>,
     bytes: usize,
 }
 
 struct WatchedKey {
     db: u16,
-    name: Box<[u8]>,
+    name: Arc<[u8]>,
     /// The expiry time of the value when the key was watched; 0 if none, or if the key was missing.
     expiry_ms: u64,
 }
@@ -49,13 +51,14 @@ impl Watch {
             registry: Arc::clone(registry),
             watcher: Arc::new(Watcher { changed: AtomicBool::new(false), strict }),
             keys: Vec::new(),
+            positions: HashMap::default(),
             bytes: 0,
         }
     }
 
     /// Watches a key from now on.
     pub(crate) fn add(&mut self, db: u16, name: &[u8]) {
-        if !self.keys.iter().any(|key| key.db == db && *key.name == *name) {
+        if !self.positions.contains_key(&(db, name.into())) {
             self.add_another(db, name);
         }
     }
@@ -63,9 +66,11 @@ impl Watch {
     /// Like `add`, for a key that is not watched yet.
     pub(crate) fn add_another(&mut self, db: u16, name: &[u8]) {
         self.registry.add(db, name, &self.watcher);
-        self.keys.push(WatchedKey { db, name: name.into(), expiry_ms: 0 });
+        let shared: Arc<[u8]> = name.into();
+        self.positions.insert((db, Arc::clone(&shared)), self.keys.len());
+        self.keys.push(WatchedKey { db, name: shared, expiry_ms: 0 });
         // Each name is here and in the registry.
-        self.bytes += 2 * (name.len() + size_of::<WatchedKey>());
+        self.bytes += 2 * name.len() + 3 * size_of::<WatchedKey>();
     }
 
     /// Memory of the keys, in bytes.
@@ -82,9 +87,8 @@ impl Watch {
 
     /// Notes when the value of a watched key expires, in Unix milliseconds; 0 for never.
     pub(crate) fn set_expiry(&mut self, db: u16, name: &[u8], expiry_ms: u64) {
-        let key = self.keys.iter_mut().find(|key| key.db == db && *key.name == *name);
-        if let Some(key) = key {
-            key.expiry_ms = expiry_ms;
+        if let Some(position) = self.positions.get(&(db, name.into())) {
+            self.keys[*position].expiry_ms = expiry_ms;
         }
     }
 
