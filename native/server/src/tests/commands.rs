@@ -79,7 +79,7 @@ fn client_list_has_the_fields_of_redis() {
         lines[0].split(' ').filter_map(|field| Some(field.split_once('=')?.0)).collect();
     assert_eq!(
         names.join(" "),
-        "id addr laddr fd name age idle flags db sub psub ssub multi qbuf qbuf-free argv-mem \
+        "id addr laddr fd name age idle flags db sub psub ssub multi watch qbuf qbuf-free argv-mem \
          multi-mem rbs rbp obl oll omem tot-mem events cmd user redir resp lib-name lib-ver"
     );
     for field in ["id=1", "addr=127.0.0.1:5555", "name=bob", "flags=T", "db=3", "argv-mem=10"] {

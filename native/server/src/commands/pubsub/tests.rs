@@ -106,11 +106,11 @@ fn messages_come_in_order_with_replies() {
     assert_eq!(replies, format!("{message}{ended}$-1\r\n"));
     assert_eq!(fixture.run("PUBLISH c 2"), ":0\r\n");
     drop(other);
-    // A client's message to itself precedes the reply.
+    // A client's message to itself follows the reply, as since Redis 7.2.
     fixture.run("HELLO 3");
     fixture.run("SUBSCRIBE c");
     let own = ">3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\n3\r\n";
-    assert_eq!(fixture.run("PUBLISH c 3"), format!("{own}:1\r\n"));
+    assert_eq!(fixture.run("PUBLISH c 3"), format!(":1\r\n{own}"));
 }
 
 #[test]

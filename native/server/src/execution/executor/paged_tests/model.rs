@@ -184,6 +184,9 @@ fn run(seed: u64) -> [usize; 3] {
                 paged.engine().tidy_pages();
                 paged = paged.crashed(generator.rng.u64(..));
                 paged.run(&configure);
+                // A restart forgets the consumers' empty polls.
+                plain = plain.crashed(seed);
+                plain.run(&configure);
                 assert_eq!(paged.run("DEBUG DIGEST"), plain.run("DEBUG DIGEST"), "seed {seed}");
             }
             _ => {}

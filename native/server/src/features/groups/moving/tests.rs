@@ -69,9 +69,15 @@ fn open_with_clock(disk: SimIo, id: usize, clock: Arc<dyn Clock>) -> Store {
         (engine.shards, engine.segment_size, engine.merge_rate) = (2 + id as u16, 256 << 10, 0);
         engine.clock = clock.clone();
     }));
+    // Later versions show the times of empty polls, which are not stored and so do not move.
+    report_version(&store, "7.0.0");
     store.server.set_gate(Arc::new(Tag(id as u64 + 1)));
     lead_group(&store.server).expect("readable");
     store
+}
+
+fn report_version(store: &Store, version: &str) {
+    store.server.config().set(&[(b"reported-redis-version", version.as_bytes())]).expect("known");
 }
 
 impl Pair {
@@ -185,7 +191,9 @@ fn contents(store: &mut Store) -> Vec<String> {
             _ => format!("OBJECT ENCODING {key}"),
         };
         for line in [format!("DEBUG DIGEST-VALUE {key}"), format!("PEXPIRETIME {key}"), detail] {
+            report_version(store, "7.4.0");
             all.push(format!("{line}: {:?}", store.ask(&line)));
+            report_version(store, "7.0.0");
         }
     }
     all
