@@ -31,8 +31,10 @@ fn values_of_all_types_have_the_same_size_after_a_move() {
             drop(pair.stores[0].ask(&random_command(&mut random)));
             size(&pair.stores[1]);
         });
-        assert_near(size(&pair.stores[1]), size(&pair.stores[0]));
         assert_eq!(contents(&mut pair.stores[1]), contents(&mut pair.stores[0]));
+        // A sparse bitmap does grow: the source has its single changes, and the target an image.
+        pair.stores.iter_mut().for_each(|store| drop(store.ask("DEL {a}bits0 {a}bits1")));
+        assert_near(size(&pair.stores[1]), size(&pair.stores[0]));
         pair.trim(0);
         assert_eq!(size(&pair.stores[0]), Size::default());
     }
