@@ -8,7 +8,15 @@ from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, build_opener
 
-from support import HOST, TIMEOUT_S, Process, Server, form_cluster, free_port, wait_until
+from support import (
+    HOST,
+    TIMEOUT_S,
+    Process,
+    Server,
+    form_cluster,
+    free_port,
+    wait_until,
+)
 
 HERE = Path(__file__).resolve().parent
 MAX_BYTES = 64 << 20

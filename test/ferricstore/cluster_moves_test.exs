@@ -112,6 +112,31 @@ defmodule FerricStore.ClusterMovesTest do
     wait_until(fn -> command(old, ["DBSIZE"]) in 190..210 end)
   end
 
+  test "meet does not report success for a store from before a move", nodes do
+    %{old: old, new: new, first: first, second: second, directory: directory} = nodes
+    add_group(nodes)
+    [own, copy] = for name <- ["b@127.0.0.1", "copy"], do: Path.join(directory, name)
+
+    restart = fn node, meanwhile ->
+      :peer.stop(node)
+      meanwhile.()
+      start_node(directory, "b@127.0.0.1", [first, second], shards: 13)
+    end
+
+    new = restart.(new, fn -> File.cp_r!(own, copy) end)
+    assert {:ok, _output} = cluster(old, ~w(move --slots 1-999 --to 1 --yes))
+
+    new =
+      restart.(new, fn ->
+        File.rm_rf!(own)
+        File.rename!(copy, own)
+      end)
+
+    wait_until(fn -> call(new, FerricStore.Cluster, :status, []).wrong_data end)
+    assert {{:error, reason}, _output} = cluster(new, ["meet", first])
+    assert reason =~ "with --force, this store serves the slots 1-999"
+  end
+
   test "an aborted move leaves nothing on its target", %{old: old, new: new} = nodes do
     add_group(nodes)
     begin_slow_move(nodes)

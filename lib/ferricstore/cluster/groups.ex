@@ -247,6 +247,7 @@ defmodule FerricStore.Cluster.Groups do
        Map.merge(sizes, %{
          leader: status.name,
          disk: status.disk,
+         wrong_data: status.wrong_data,
          cluster_version: status.cluster_version,
          learners: for(%{voter: false, name: name} <- status.members, do: name),
          durability: Cluster.conditions().durability,

@@ -32,6 +32,17 @@ defmodule FerricStore.Cluster.Meeting do
   defp report(:ok, losses, true = _force?, options),
     do: Enum.each(losses, &Move.print(options, "WARNING: #{&1}"))
 
+  # The maps agree now, but a store that lacks its keys still serves nothing.
+  defp report(:ok, [_ | _] = losses, false, options) do
+    case Peers.call_leader({:groups, :describe}) do
+      {:ok, %{wrong_data: reason}} when is_binary(reason) ->
+        report({:needs_force, reason}, losses, false, options)
+
+      _other ->
+        :ok
+    end
+  end
+
   defp report({:needs_force, reason}, losses, _force?, _options),
     do: {:error, Enum.join([reason | losses], "\nwith --force, ")}
 

@@ -190,7 +190,7 @@ fn explain(loss: Loss, reminder: Option<&Path>) -> String {
             return format!(
                 "the store of group {id} is from before slots moved to it, so it lacks their keys; \
                  restore a later backup of it, or all groups from this one. `cluster meet NODE \
-                 --force` serves the slots without those keys instead"
+                 --force` serves the slots instead, empty or with the part that it had copied"
             );
         }
     };
