@@ -66,11 +66,12 @@ impl Receiver {
                 check_clock(ahead_ms, MAX_BATCH_AGE_MS, true)?;
                 let rejected = self.apply(leader, token, &data)?;
                 if !is_last || !rejected.is_empty() {
-                    let granted_bytes = match wanted_bytes {
-                        0 => 0,
-                        bytes => leader.pace(bytes as usize) as u64,
-                    };
+                    // Without clients, the only commits to yield to are the move's own.
                     let has_clients = leader.has_clients();
+                    let granted_bytes = match has_clients && wanted_bytes > 0 {
+                        true => leader.pace(wanted_bytes as usize) as u64,
+                        false => 0,
+                    };
                     return Ok(Reply::Applied { rejected, has_clients, granted_bytes });
                 }
                 let feed_cursor = leader.seal()?;
