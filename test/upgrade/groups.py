@@ -83,7 +83,7 @@ def rolling(upgrade: Upgrade) -> None:
                 check_status(node, upgrade)
 
     operator, move = first.nodes[0], ("cluster", "move", "--yes", "--slots", "1-9000", "--to")
-    if upgrade.raises_version:
+    if upgrade.old.cluster_version < 4:
         assert "finalize" in operator.run(*move, 8192, status=1)
         operator.run("cluster", "finalize")
     else:
