@@ -179,6 +179,7 @@ impl Connection {
     ///
     /// # Errors
     /// The connection is broken.
+    #[inline(always)]
     pub(crate) fn send(&mut self, replies: &mut Vec<u8>) -> io::Result<()> {
         let sent = if self.output.is_empty() { self.stream.write(replies)? } else { 0 };
         if sent < replies.len() {

@@ -57,6 +57,7 @@ impl Stream {
     }
 
     /// [`Stream::read`] with a `limit` of at most [`READ_SIZE`].
+    #[inline(always)]
     pub(crate) fn read_up_to<'b>(
         &mut self,
         limit: usize,

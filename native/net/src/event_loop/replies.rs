@@ -26,6 +26,7 @@ const BOTH: Interest = Interest::READABLE.add(Interest::WRITABLE);
 impl EventLoop {
     /// Sends the replies, now or when the log is durable, and registers a wake-up if the command
     /// waits.
+    #[inline(always)]
     pub(super) fn handle_progress(
         &mut self,
         key: ConnectionKey,
@@ -79,6 +80,7 @@ impl EventLoop {
     }
 
     /// Accounts for queued output, and watches the socket for writability while there is any.
+    #[inline(always)]
     fn note_output(&mut self, key: ConnectionKey) {
         let Some(connection) = find(&mut self.connections, key) else { return };
         let has_output = connection.has_output();

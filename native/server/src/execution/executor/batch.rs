@@ -163,6 +163,7 @@ impl<'c> Batch<'c> {
     }
 
     /// Sets up the access, and removes hash fields that are due.
+    #[inline(always)]
     pub(super) fn begin(&mut self) {
         let Batch { server, access, .. } = self;
         access.set_blocking(self.long);
@@ -343,6 +344,7 @@ impl<'c> Batch<'c> {
 
     /// Returns the replies in `out`, with the log position that they depend on and the commands'
     /// timing.
+    #[inline(always)]
     pub(super) fn finish(
         &mut self,
         next: &Next,

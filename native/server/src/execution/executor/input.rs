@@ -46,6 +46,7 @@ impl Server {
 
     /// [`Server::execute`] for a caller that sends the replies at once and must not block. The last
     /// value in the replies may be returned pinned instead of copied.
+    #[inline(always)]
     pub fn execute_pinning(
         &self,
         session: &mut Session,

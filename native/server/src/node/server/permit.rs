@@ -33,7 +33,7 @@ impl Server {
     ///
     /// # Errors
     /// The error line, without its `-`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn permit(
         &self,
         session: &Session,

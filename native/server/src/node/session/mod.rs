@@ -366,6 +366,7 @@ impl Session {
     }
 
     /// Takes the input buffers back after an execution. True if they are large, or were before.
+    #[inline(always)]
     pub(crate) fn restore(&mut self, input: Input) -> bool {
         let allocated = input.decoder.allocated();
         let is_large = allocated + self.client.allocated.load(Relaxed) >= CHARGE_STEP_BYTES;
