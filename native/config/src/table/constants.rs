@@ -23,7 +23,7 @@ const INT: Kind = Integer { min: 0, max: i32::MAX as i64 };
 const LONG: Kind = Integer { min: 0, max: i64::MAX };
 const SIZE: Kind = Size { min: 0 };
 
-/// The parameters without an effect. One is `fixed` if whoever changes it relies on the result, and
+/// The parameters without an effect. One is `fixed` if a caller relies on its change, and
 /// `ignored` if it only tunes a mechanism that FerricStore lacks or manages itself.
 pub const CONSTANTS: &[Setting] = &[
     fixed("appendonly", "yes"),

@@ -66,7 +66,7 @@ fn replconf(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 fn sync(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let ExportState { reads_eof_mark, is_rdb_only, is_functions_only, is_replica, .. } =
         ctx.caller.session.exporting;
-    // `redis-cli --cluster backup` sends a bare SYNC. Whoever wants later writes says more.
+    // `redis-cli --cluster backup` sends a bare SYNC. A replica sends more before it.
     if !is_rdb_only && (is_replica || ctx.name == "psync") {
         let session = &mut *ctx.caller.session;
         let is_delayed = is_replica && session.own_thread;

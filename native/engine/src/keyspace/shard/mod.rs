@@ -37,7 +37,7 @@ pub(crate) struct Space {
     /// The values that are kept as objects.
     pub chains: Chains,
     pub listing: ListingChanges,
-    /// Its keys by class, while somebody asks for them.
+    /// Its keys by class, while those counts are in use.
     pub tally: Option<Box<Tally>>,
 }
 

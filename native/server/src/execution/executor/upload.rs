@@ -37,7 +37,7 @@ pub(super) fn pace(
 ) -> Next {
     let buffered = session.input.decoder.buffered();
     session.client().is_uploading.store(false, Relaxed);
-    // Each command of a pipeline queues anew.
+    // Each command of a pipeline queues again.
     let earlier = match session.upload.take().map(|upload| *upload) {
         Some(Upload::Accepted(it)) if buffered >= it.buffered + received => Some(it),
         _ => None,

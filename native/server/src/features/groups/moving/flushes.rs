@@ -2,7 +2,7 @@
 //!
 //! The groups flush at different moments, or only one does. After a flush of the source, the target
 //! deletes the keys that it has received of that database. After that, or after a flush of its own,
-//! it has the source scan that database again. No checkpoint counts until the source has agreed, so
+//! it has the source scan that database again. No checkpoint counts until the source confirms, so
 //! a later session meets the same flush again.
 
 use std::collections::{BTreeMap, BTreeSet};
