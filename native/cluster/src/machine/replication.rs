@@ -24,11 +24,17 @@ impl<E: Environment> Machine<E> {
     }
 
     /// Starts the replica set with the configuration in MEMBER.
-    pub(super) fn replicate(&mut self, store: E::Store, mut log: Log) {
+    pub(super) fn replicate(&mut self, mut store: E::Store, mut log: Log) {
         let member = self.member.member();
         log.expected = member.end.unwrap_or_default();
         log.history = member.history.clone();
         log.needs_snapshot = member.divergence == Some(Divergence::AwaitsSnapshot);
+        // A configuration can prove more to be committed than the store knows, as after a snapshot.
+        // Raft reports only later commits, and an idle cluster has none.
+        let has_frame = log.frames.iter().any(|(frame, _)| frame.id == member.members_of);
+        if has_frame && member.members_of.number > log.committed {
+            store.commit(member.members_of.number);
+        }
         self.origin.raise_commit_index(&mut log);
         let settings = ferric_consensus::Settings {
             node: member.node,

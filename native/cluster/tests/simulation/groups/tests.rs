@@ -94,3 +94,9 @@ fn broken_rules_of_sharding_are_caught() {
     let missed: Vec<_> = RULES.iter().filter(is_missed).collect();
     assert!(missed.is_empty(), "{missed:?}");
 }
+
+/// In this run, the last frame of a group without slots is a change of its members.
+#[test]
+fn a_store_learns_that_its_snapshot_is_committed_in_an_idle_cluster() {
+    assert_eq!(run(3034, None, &mut Report::default()), Ok(()));
+}
