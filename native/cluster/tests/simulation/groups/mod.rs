@@ -210,13 +210,14 @@ impl Run {
             self.step()?;
         }
         self.world.end_faults()?;
+        // A move cannot end while its groups have lost their maps.
+        self.scenario.map_delay = 1;
         let end = self.world.now + RECOVERY_MS;
         self.pass_until(end, "the end of all moves", Run::is_restored)?;
         if self.breaks(Broken::ListedNodesAreNotAsked) {
             // The fault that exposes this rule is too rare otherwise.
             (0..self.servers.len()).try_for_each(|at| self.lose_map(at))?;
         }
-        self.scenario.map_delay = 1;
         self.pass_until(end, "current maps", Run::has_current_maps)?;
         let writes = self.totals.writes;
         (0..KEYS).for_each(|key| self.put(key));
