@@ -9,6 +9,10 @@
 //! [has moves](Map::has_moves), the cursor names a group's place in the map, and a count of
 //! moves and of added and removed groups. If the count has changed, the scan begins again. The
 //! source of a move that matters is yet to be asked, and answers only a node that knows of the move.
+//!
+//! A client may send each step to another node, and two nodes have the same count if each has
+//! missed a different move. So in the last step, all groups confirm one node's map. No earlier map
+//! can have known more than that one, so those with its count have known the same moves.
 
 use crate::Retired;
 use crate::map::{Group, GroupId, MAX_GROUPS, Map};
@@ -18,8 +22,11 @@ use crate::slots::SLOTS;
 const COUNTS: u64 = 100;
 /// Stands for the local cursor 0 in a cursor with a count, to tell that from one with a slot.
 const START: u64 = u64::MAX;
-/// A width that is longer than the number needs, which no other cursor has.
+/// Stands for the last step. Release 0.3.0 takes it for an outdated cursor, and begins again.
+const END: u64 = u64::MAX - 1;
+/// Widths that are longer than the number needs, which no other cursor has.
 const PACKED_START: u64 = 1;
+const PACKED_END: u64 = 2;
 
 /// A store's cursor has a step in its low bits, then a range whose low bits are usually 0, and then
 /// the number of a part. These widths only decide how small the packed cursor is.
@@ -40,7 +47,7 @@ pub struct ScanCursor {
     local: u64,
 }
 
-/// One step of a scan. It counts only if the group answers in the epoch of its entry.
+/// A group's part in a step of a scan. It counts only if the group answers in the epoch of its entry.
 #[derive(Clone, Debug)]
 pub struct ScanVisit {
     /// The group to ask.
@@ -102,16 +109,20 @@ fn reverse(range: u64) -> u64 {
 }
 
 impl ScanCursor {
-    /// The next step by this map. `None` if it lacks the group to ask.
-    pub fn visit(self, map: &Map) -> Option<ScanVisit> {
-        if map.has_moves() { self.visit_by_place(map) } else { self.visit_by_slot(map) }
+    /// The next step by this map: one visit, or several skipped ones that must all be answered.
+    /// Empty if the map lacks a group to ask.
+    pub fn visits(self, map: &Map) -> Vec<ScanVisit> {
+        match map.has_moves() {
+            true => self.visits_by_place(map),
+            false => self.visit_by_slot(map).into_iter().collect(),
+        }
     }
 
     fn visit_by_slot(self, map: &Map) -> Option<ScanVisit> {
         let ScanCursor { field, local } = self;
         let Group { id, epoch, slots, .. } = map.owner_of(field)?;
         let is_skipped = *id != field;
-        if local == START || is_skipped && local != 0 {
+        if local >= END || is_skipped && local != 0 {
             // The cursor comes from a node with a newer map.
             return ScanCursor::default().visit_by_slot(map);
         }
@@ -119,25 +130,38 @@ impl ScanCursor {
         Some(ScanVisit { group: *id, epoch: *epoch, local, is_skipped, field, next })
     }
 
-    fn visit_by_place(self, map: &Map) -> Option<ScanVisit> {
+    fn visits_by_place(self, map: &Map) -> Vec<ScanVisit> {
         let ids = ids_of(map);
         let groups: Vec<&Group> = groups_of(map).collect();
         // A map with a gap lacks a group.
         let known = groups.iter().fold(crate::SlotSet::default(), |all, it| all.union(&it.slots));
         if known.len() < usize::from(SLOTS) {
-            return None;
+            return Vec::new();
         }
         let is_current =
             |place: &usize| self.local != 0 && field_of(map, &ids, *place) == self.field;
         let (place, local) =
             (0..groups.len()).find(is_current).map_or((0, START), |it| (it, self.local));
-        let next = match place + 1 < groups.len() {
-            true => ScanCursor { field: field_of(map, &ids, place + 1), local: START },
-            false => ScanCursor::default(),
+        let field = field_of(map, &ids, place);
+        let is_skipped = local == END;
+        let next = if is_skipped || groups.len() == 1 {
+            ScanCursor::default()
+        } else if place + 1 < groups.len() {
+            ScanCursor { field: field_of(map, &ids, place + 1), local: START }
+        } else {
+            ScanCursor { field, local: END }
         };
-        let (Group { id, epoch, .. }, field) = (groups[place], field_of(map, &ids, place));
-        let local = if local == START { 0 } else { local };
-        Some(ScanVisit { group: *id, epoch: *epoch, local, is_skipped: false, field, next })
+        let local = if local >= END { 0 } else { local };
+        let asked = if is_skipped { &groups[..] } else { &groups[place..=place] };
+        let visit = |it: &&Group| ScanVisit {
+            group: it.id,
+            epoch: it.epoch,
+            local,
+            is_skipped,
+            field,
+            next,
+        };
+        asked.iter().map(visit).collect()
     }
 
     /// Whether a number that a client has sent comes from the scan of several groups.
@@ -149,8 +173,9 @@ impl ScanCursor {
     pub fn pack(self) -> u64 {
         if self.field == 0 {
             return self.local;
-        } else if self.local == START {
-            return FIRST_PACKED + PACKED_START * u64::from(SLOTS) + u64::from(self.field);
+        } else if self.local >= END {
+            let marker = if self.local == START { PACKED_START } else { PACKED_END };
+            return FIRST_PACKED + marker * u64::from(SLOTS) + u64::from(self.field);
         }
         let part = self.local >> (STEP_BITS + RANGE_BITS);
         let width = PART_BITS.iter().position(|bits| part >> bits == 0).unwrap_or(3);
@@ -168,6 +193,8 @@ impl ScanCursor {
         let (field, rest) = ((number % u64::from(SLOTS)) as u16, number / u64::from(SLOTS));
         if rest == PACKED_START {
             return ScanCursor { field, local: START };
+        } else if rest == PACKED_END {
+            return ScanCursor { field, local: END };
         }
         let bits = PART_BITS[low(rest, 2) as usize];
         let (part, position) = (low(rest >> 2, bits), rest >> 2 >> bits);
@@ -199,15 +226,48 @@ mod tests {
             map.offer(&Group { id, cluster: 2, ..Group::default() });
             map
         });
-        let cursor = ScanCursor::default().visit(&first).expect("a whole map").after(7);
-        let visit = cursor.visit(&second).expect("a whole map");
+        let cursor = ScanCursor::default().visits(&first)[0].after(7);
+        let visit = &cursor.visits(&second)[0];
         assert_eq!((visit.group, visit.local), (0, 7));
     }
 
     #[test]
-    fn the_start_of_a_group_survives_packing() {
-        let start = ScanCursor { field: 300, local: START };
-        assert_eq!(ScanCursor::unpack(start.pack()), start);
+    fn a_scan_through_nodes_that_have_missed_different_moves_asks_every_group() {
+        let map_of = |groups: &[(&str, u64)]| {
+            let mut map = Map::default();
+            for &(slots, handovers) in groups {
+                let group = Group::of_split(handovers, slots.parse().expect("slots"), 1);
+                map.offer(&Group { handovers, ..group });
+            }
+            map
+        };
+        let first = map_of(&[("0-999", 2), ("1000-1999", 0), ("2000-16383", 0)]);
+        let second = map_of(&[("0-1999", 1), ("2000-2999", 1), ("3000-16383", 0)]);
+        let mut current = first.clone();
+        current.merge(&second);
+        let is_answered =
+            |it: &ScanVisit| current.group(it.group).is_some_and(|group| group.epoch == it.epoch);
+        let mut cursor = ScanCursor::default();
+        let mut scanned = std::collections::BTreeSet::new();
+        for map in [&first, &second, &second, &second].into_iter().chain([&current; 5]) {
+            let visits = cursor.visits(map);
+            if visits.iter().all(is_answered) {
+                scanned.extend(visits.iter().filter(|it| !it.is_skipped).map(|it| it.group));
+                cursor = visits[0].after(0);
+            }
+            if cursor == ScanCursor::default() {
+                break;
+            }
+        }
+        assert_eq!(cursor, ScanCursor::default());
+        assert_eq!(scanned, [0, 1000, 2000, 3000].into());
+    }
+
+    #[test]
+    fn the_start_of_a_group_and_the_last_step_survive_packing() {
+        for cursor in [START, END].map(|local| ScanCursor { field: 300, local }) {
+            assert_eq!(ScanCursor::unpack(cursor.pack()), cursor);
+        }
     }
 
     #[test]

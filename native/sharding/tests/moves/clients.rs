@@ -108,16 +108,20 @@ impl World {
             self.scans.push(Scan { entry, cursor: 0, missing, handovers });
         }
         let at = self.random.usize(..self.scans.len());
+        // The first scan goes through a load balancer.
+        self.scans[0].entry = entry;
         let Scan { entry, cursor, .. } = self.scans[at];
         let (map, cursor) = (&self.entries[entry], ScanCursor::unpack(cursor));
-        let Some(mut visit) = cursor.visit(map) else {
+        let visits = cursor.visits(map);
+        let declined = visits.iter().find(|visit| !self.serves_whole(visit.group, visit.epoch));
+        let Some(mut visit) = declined.or(visits.last()).cloned() else {
             let group = self.any_group();
             self.decline(entry, group);
             return Ok(());
         };
         let has_begun_again =
             visit.local == 0 && visit.group == 0 && cursor != ScanCursor::default();
-        if !self.serves_whole(visit.group, visit.epoch) {
+        if declined.is_some() {
             let group = if self.groups.contains_key(&visit.group) { visit.group } else { 0 };
             self.decline(entry, group);
             return Ok(());

@@ -39,17 +39,13 @@ pub enum Task {
 pub struct Client {
     task: Task,
     failures: u32,
-}
-
-/// A command that an entry node has sent.
-struct Attempt {
-    client: Client,
-    /// For a scan, the entry by which it was routed.
-    visit: Option<ScanVisit>,
+    /// The unanswered visits of a scan's step, which are made one after the other, from the end.
+    visits: Vec<ScanVisit>,
 }
 
 pub struct Clients {
-    attempts: BTreeMap<u64, Attempt>,
+    /// The commands that entry nodes have sent.
+    attempts: BTreeMap<u64, Client>,
     /// Numbers the writes and the attempts.
     counter: u64,
     /// For each key, the last write that a client knows of.
@@ -90,7 +86,7 @@ impl Run {
 
     fn begin(&mut self, task: Task) {
         self.clients.running += 1;
-        self.plan(0, Due::Client(Client { task, failures: 0 }));
+        self.plan(0, Due::Client(Client { task, failures: 0, visits: Vec::new() }));
     }
 
     /// Sends a client's command to any node. New nodes and those of aborted splits count too.
@@ -103,7 +99,7 @@ impl Run {
         }
     }
 
-    fn route(&mut self, at: usize, client: Client) {
+    fn route(&mut self, at: usize, mut client: Client) {
         let own_tag = self.tag(at);
         let mut alone = Map::default();
         let mut map = &*self.servers[at].maps.map;
@@ -112,19 +108,18 @@ impl Run {
             alone.offer(&entry(0, &SlotSet::all(), own_tag, members.map(|it| it.name).collect()));
             map = &alone;
         }
-        let (owner, operation, visit) = match client.task {
-            Task::Put(write) => (map.owner_of(slot_of(write.key)), Operation::Put(write), None),
-            Task::Get { key, .. } => (map.owner_of(slot_of(key)), Operation::Get(key), None),
+        let (owner, operation) = match client.task {
+            Task::Put(write) => (map.owner_of(slot_of(write.key)), Operation::Put(write)),
+            Task::Get { key, .. } => (map.owner_of(slot_of(key)), Operation::Get(key)),
             Task::Scan { cursor, .. } => {
-                let Some(visit) = ScanCursor::unpack(cursor).visit(map) else {
+                if client.visits.is_empty() {
+                    client.visits = ScanCursor::unpack(cursor).visits(map);
+                }
+                let Some(visit) = client.visits.last() else {
                     return self.retry(client);
                 };
                 let cursor = (!visit.is_skipped).then_some(visit.local);
-                (
-                    map.group(visit.group),
-                    Operation::Scan { epoch: visit.epoch, cursor },
-                    Some(visit),
-                )
+                (map.group(visit.group), Operation::Scan { epoch: visit.epoch, cursor })
             }
         };
         let Some(owner) = owner else { return self.retry(client) };
@@ -134,7 +129,7 @@ impl Run {
         let Some(leader) = self.world.rng.choice(leaders) else { return self.retry(client) };
         self.clients.counter += 1;
         let (attempt, sent_at) = (self.clients.counter, self.world.now);
-        self.clients.attempts.insert(attempt, Attempt { client, visit });
+        self.clients.attempts.insert(attempt, client);
         self.plan(TIMEOUT_MS, Due::Timeout(attempt));
         let request = Request { attempt, entry: at, tag, sent_at, operation };
         self.send(at, leader, Message::Request(request));
@@ -144,6 +139,7 @@ impl Run {
     fn retry(&mut self, mut client: Client) {
         log::trace!("{:?} has failed", client.task);
         client.failures += 1;
+        client.visits.clear();
         let is_scan = matches!(client.task, Task::Scan { .. });
         if client.failures >= MAX_ATTEMPTS && self.world.injects_faults && !is_scan {
             self.clients.running -= 1;
@@ -154,7 +150,7 @@ impl Run {
     }
 
     pub fn time_out(&mut self, attempt: u64) {
-        let Some(Attempt { client, .. }) = self.clients.attempts.remove(&attempt) else { return };
+        let Some(client) = self.clients.attempts.remove(&attempt) else { return };
         if matches!(client.task, Task::Put(_)) && !self.breaks(Broken::LostWritesAreRetried) {
             self.totals.unknown_writes += 1;
             self.clients.running -= 1;
@@ -164,7 +160,7 @@ impl Run {
     }
 
     pub fn receive_reply(&mut self, at: usize, attempt: u64, reply: Reply) -> Outcome {
-        let Some(Attempt { mut client, visit }) = self.clients.attempts.remove(&attempt) else {
+        let Some(mut client) = self.clients.attempts.remove(&attempt) else {
             return Ok(());
         };
         match (reply, &mut client.task) {
@@ -183,7 +179,12 @@ impl Run {
                 self.observe(*key, id, *at_least)?;
             }
             (Reply::Page(keys, local), Task::Scan { cursor, missing }) => {
-                *cursor = visit.expect("a scan has its step").after(local).pack();
+                let visit = client.visits.pop().expect("a scan has its step");
+                if !client.visits.is_empty() {
+                    self.route(at, client);
+                    return Ok(());
+                }
+                *cursor = visit.after(local).pack();
                 *missing &= !keys;
                 if *cursor != 0 {
                     let delay = self.world.rng.u64(..self.scenario.page_ms);

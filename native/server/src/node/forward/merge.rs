@@ -35,7 +35,7 @@ pub(crate) trait Relay: Send + Sync {
     fn advance(&mut self, reply: &[u8], parts: &[PartReply], merge: &dyn Fn() -> Vec<u8>) -> Next;
 }
 
-fn is_error(reply: &[u8]) -> bool {
+pub(super) fn is_error(reply: &[u8]) -> bool {
     matches!(reply.first(), Some(b'-' | b'!'))
 }
 

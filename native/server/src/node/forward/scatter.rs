@@ -17,7 +17,9 @@ use ferric_sharding::GroupId;
 use smallvec::SmallVec;
 
 use super::has_effects;
-use super::merge::{Errand, Next, PartReply, Relay, merge, note_partial_success, scan_reply};
+use super::merge::{
+    Errand, Next, PartReply, Relay, is_error, merge, note_partial_success, scan_reply,
+};
 use super::round::{Purpose, Round, each_reply, with_first};
 use super::slot::Update;
 use super::streams::Stream;
@@ -109,6 +111,9 @@ impl Scatter {
         let outcome = &mut self.outcomes[command];
         outcome.missing -= 1;
         match part {
+            // A confirmation must not replace another group's error, or a new beginning.
+            Part::Scan(_, Some(visit))
+                if visit.is_skipped && !outcome.reply.is_empty() && !is_error(reply) => {}
             Part::Scan(_, Some(visit)) => outcome.reply = scan_reply(&visit, reply).into(),
             Part::Slot(_) | Part::Scan(_, None) => outcome.reply = reply.into(),
             Part::Keys(keys) => outcome.parts.push(PartReply { keys, reply: reply.into() }),

@@ -89,10 +89,18 @@ impl Piece {
         };
         match self.part {
             Part::Slot(slot) => add(owners.of(slot), self.part),
-            Part::Scan(cursor, _) => {
-                let visit = cursor.visit(&routes.map);
-                let position = visit.as_ref().and_then(|visit| routes.position_of(visit.group));
-                add(position, Part::Scan(cursor, visit));
+            Part::Scan(cursor, earlier) => {
+                let mut visits = cursor.visits(&routes.map);
+                // The other groups of the last step already have their pieces.
+                if let Some(earlier) = earlier.filter(|it| it.is_skipped && visits.len() > 1) {
+                    visits.retain(|visit| visit.group == earlier.group);
+                }
+                if visits.is_empty() {
+                    add(None, Part::Scan(cursor, None));
+                }
+                for visit in visits {
+                    add(routes.position_of(visit.group), Part::Scan(cursor, Some(visit)));
+                }
             }
             Part::Keys(keys) => with_first(round.bytes_of(command), |args| {
                 let owned = keys.iter().map(|at| (owners.of(slot_of(args[*at])), *at));
@@ -126,6 +134,9 @@ impl Piece {
                 let local = visit.as_ref().map_or(0, |visit| visit.local).to_string();
                 let mut args = args.to_vec();
                 args[1] = local.as_bytes();
+                if visit.as_ref().is_some_and(|visit| visit.is_skipped) {
+                    args.extend([&b"COUNT"[..], b"1"]);
+                }
                 encode(out, &args);
             }),
         }
