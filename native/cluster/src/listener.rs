@@ -1,12 +1,14 @@
 //! Accepts connections from peers, and passes their messages to the node's thread.
 
 use std::io::{BufReader, Error, ErrorKind, Read, Result};
-use std::net::{TcpListener, TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
+use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ferric_consensus::wire::{self, ExpectedChunks, Packet};
+use nix::poll::{PollFd, PollFlags, poll};
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 
 use crate::backlog::Backlog;
@@ -20,8 +22,8 @@ use crate::{request, snapshot_transfer};
 
 /// Interval between checks whether the node has stopped.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Short, because a leader whose connections were reset has little time to show that it is alive.
-const ACCEPT_INTERVAL: Duration = Duration::from_millis(20);
+/// The longest wait for a connection. Short, because a node that restarts needs its port again.
+const ACCEPT_TIMEOUT_MS: u8 = 20;
 /// Limit on concurrent connections: three for each node, plus those that are being replaced.
 const MAX_CONNECTIONS: usize = 256;
 /// Without keepalive, a socket that only reads never learns that its peer gave up in a partition.
@@ -47,14 +49,22 @@ pub(crate) fn bind(address: &str, only_v6: bool) -> Result<TcpListener> {
     Ok(socket.into())
 }
 
+/// Returns as soon as a peer connects, since each batch of a move has a connection of its own.
+fn accept(listener: &TcpListener) -> Option<(TcpStream, SocketAddr)> {
+    let ready = poll(&mut [PollFd::new(listener.as_fd(), PollFlags::POLLIN)], ACCEPT_TIMEOUT_MS);
+    if ready == Ok(0) {
+        return None;
+    }
+    // Without a free descriptor, the socket stays ready.
+    let pause = Duration::from_millis(ACCEPT_TIMEOUT_MS.into());
+    listener.accept().inspect_err(|_| std::thread::sleep(pause)).ok()
+}
+
 /// Accepts connections until the node stops.
 pub(crate) fn listen(listener: &TcpListener, shared: &Weak<Shared>) {
     let count = Arc::new(());
     while Shared::if_running(shared).is_some() {
-        let Ok((stream, from)) = listener.accept() else {
-            std::thread::sleep(ACCEPT_INTERVAL);
-            continue;
-        };
+        let Some((stream, from)) = accept(listener) else { continue };
         if Arc::strong_count(&count) > MAX_CONNECTIONS {
             continue;
         }

@@ -38,7 +38,8 @@ pub(crate) fn serve(stream: &mut Stream, shared: &Shared) -> Result<()> {
 
 fn write(stream: &mut impl Write, body: &[u8]) -> Result<()> {
     check(body.len())?;
-    stream.write_all(&[&(body.len() as u32).to_le_bytes(), body].concat())?;
+    stream.write_all(&(body.len() as u32).to_le_bytes())?;
+    stream.write_all(body)?;
     stream.flush()
 }
 
