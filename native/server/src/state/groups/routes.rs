@@ -125,7 +125,7 @@ impl Routes {
             Some(group) => format!(
                 "CLUSTERDOWN This node cannot reach a leader of group {} (slots {})",
                 group.id(),
-                group.slots
+                if group.slots.is_empty() { "none".into() } else { group.slots.to_string() }
             ),
             None => "CLUSTERDOWN This node knows no group for some slots. Name a node of that \
                      group with bin/ferricstore cluster meet"

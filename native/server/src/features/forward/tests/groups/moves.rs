@@ -173,6 +173,25 @@ fn a_scan_returns_the_keys_that_move_to_a_group_that_it_has_passed() {
 }
 
 #[test]
+fn a_scan_after_a_move_ends_only_when_every_group_confirms_its_slots() {
+    let (mut world, [mut client]) = two_groups([NODES]);
+    move_slots(&mut world, SECOND, OF_D_AND_A);
+    let mut cursor = "0".to_owned();
+    let last_step = loop {
+        let command = format!("SCAN {cursor}");
+        scan_page(&mut client, &mut world, &mut cursor);
+        if cursor == "0" {
+            break command;
+        }
+    };
+    world.set_lease(false);
+    assert_eq!(client.run(&mut world, &last_step), "(waiting)");
+    world.set_lease(true);
+    world.pass(300);
+    assert_eq!(client.receive(&mut world, 1), "[0 []]");
+}
+
+#[test]
 fn blocked_watching_tracking_and_subscribed_clients_follow_their_keys() {
     let (mut world, [mut blocked, mut watcher, mut tracker, mut subscriber, mut writer]) =
         two_groups([1, 2, 3, 3, 1]);
