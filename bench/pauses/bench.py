@@ -133,6 +133,17 @@ def benchmark(server: Server, command: str, count: int, *options: object) -> flo
     return float(output.splitlines()[-1].split(",")[1].strip('"'))
 
 
+def pipelined_rate(server: Server, command: str, count: int, seconds: float) -> float:
+    """redis-benchmark ends by count, so it is repeated until it has run for `seconds`."""
+    requests = 0
+    elapsed = 0.0
+    while elapsed <= seconds:
+        rate = benchmark(server, command, count, "-n", TIMED_REQUESTS, "-c", 8, "-P", 16)
+        requests += TIMED_REQUESTS
+        elapsed += TIMED_REQUESTS / rate
+    return requests / elapsed
+
+
 def first_command(server: Server, lookup: str) -> str:
     """Starts the server, and times a lookup that is sent as soon as it answers."""
     client = server.launch().connect()
@@ -158,9 +169,8 @@ def restart(options: argparse.Namespace) -> None:
             server.kill()
             after_crash = first_command(server, lookup)
             wait_until_idle(server.client())
-            pipelined = ("-n", TIMED_REQUESTS, "-c", 8, "-P", 16)
-            reads = benchmark(server, lookup, count, *pipelined)
-            writes = benchmark(server, change, 2 * count, *pipelined)
+            reads = pipelined_rate(server, lookup, count, options.seconds)
+            writes = pipelined_rate(server, change, 2 * count, options.seconds)
             server.stop()
             after_stop = first_command(server, lookup)
             server.kill()
@@ -175,6 +185,7 @@ def main() -> None:
     parser.add_argument("--server", required=True)
     parser.add_argument("--directory", required=True)
     parser.add_argument("--elements", type=int)
+    parser.add_argument("--seconds", type=float, default=0)
     parser.add_argument("--only", choices=list(COMMANDS))
     options = parser.parse_args()
     (long_commands if options.scene == "commands" else restart)(options)

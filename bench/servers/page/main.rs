@@ -1,150 +1,163 @@
-//! Writes docs/benchmarks.md: runs each benchmark that the template names and inserts its tables.
-//!
-//! The template is Markdown with these lines:
-//!
-//! - `@machine` becomes the hardware, the commit and the versions of the peers;
-//! - `@run ARGUMENTS` becomes the command and the tables that `scripts/bench ARGUMENTS` prints;
-//! - `@chart NAME TITLE` becomes a chart of the ratios in the tables of the previous `@run`;
-//! - `@bar LOAD | SERVER | LABEL` lines limit the next chart to these rows of the first table.
+//! Writes docs/benchmarks.md: runs the benchmarks that the template names and inserts their tables.
+//! A benchmark that is not run keeps the result that the page has. See bench/README.md.
 
 mod chart;
+mod summary;
 mod tables;
+mod template;
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 use std::time::Instant;
 
 use ferric_harness::machine;
 use ferric_harness::options::{Options, program};
 
-use tables::Table;
+use template::Page;
 
 type Failure = Box<dyn std::error::Error>;
 
-const HELP: &str = "bench-page --peers PROGRAM,PROGRAM… --kvrocks PROGRAM [--resume] | --render";
+const HELP: &str = "bench-page --peers PROGRAM,… --kvrocks PROGRAM [--only NAME,…] [--resume] \
+    [--commit HASH] | --load NAME --from FILE --commit HASH | --render";
 const TEMPLATE: &str = "bench/page.md.in";
 const PAGE: &str = "docs/benchmarks.md";
 
-/// Each benchmark's output, from which an interrupted run resumes.
-const OUTPUTS: &str = "target/bench-page";
+/// The results that are not on the page yet, newest first. An interrupted run resumes from them.
+const PENDING: &str = "target/bench-page.md";
 
-/// The benchmarks that compare with all peers.
+/// The benchmarks that compare with all peers, and those that compare with Kvrocks.
 const WITH_PEERS: [&str; 5] = ["memory", "resp", "sessions", "tail", "workloads"];
-
-/// The name under which the text for `@machine` is saved.
-const MACHINE: &str = "machine";
+const WITH_KVROCKS: [&str; 2] = ["collections", "large"];
 
 fn main() -> ExitCode {
     program("bench-page", HELP, run)
 }
 
 fn run() -> Result<(), Failure> {
-    let options = Options::from_process(&["peers", "kvrocks"], &["resume", "render"])?;
-    if !options.has("render") {
-        measure_all(&options)?;
-    }
-    render()
-}
-
-/// Runs the benchmarks that have no saved output. A failure does not stop the others.
-fn measure_all(options: &Options) -> Result<(), Failure> {
-    let peers = options.text("peers").ok_or("--peers is missing")?;
-    let kvrocks = options.text("kvrocks").ok_or("--kvrocks is missing")?;
-    if !options.has("resume") && Path::new(OUTPUTS).exists() {
-        fs::remove_dir_all(OUTPUTS)?;
-    }
-    fs::create_dir_all(OUTPUTS)?;
-    if !saved_path(MACHINE).exists() {
-        fs::write(saved_path(MACHINE), describe_machine(peers, kvrocks)?)?;
-    }
+    let has = |flag: &str| std::env::args().any(|word| word == flag);
     let template = fs::read_to_string(TEMPLATE)?;
-    for arguments in template.lines().filter_map(|line| line.strip_prefix("@run ")) {
-        if !saved_path(arguments).exists() {
-            println!("scripts/bench {arguments}");
-            let started = Instant::now();
-            match measure(arguments, peers) {
-                Ok(()) => println!("took {} s", started.elapsed().as_secs()),
-                Err(error) => eprintln!("scripts/bench {arguments} failed: {error}"),
-            }
-        }
+    let runs = template::runs(&template)?;
+    let find = |name: &str| {
+        let run = runs.iter().copied().find(|run| run.0 == name);
+        run.ok_or(format!("{TEMPLATE} has no line '@run {name} …'"))
+    };
+    if has("--render") {
+        Options::from_process(&[], &["render"])?;
+    } else if has("--load") {
+        let options = Options::from_process(&["load", "from", "commit"], &[])?;
+        let (name, arguments) = find(required(&options, "load")?)?;
+        let output = fs::read_to_string(required(&options, "from")?)?;
+        save(name, arguments, &origin(arguments, required(&options, "commit")?)?, &output)?;
+    } else {
+        let options = Options::from_process(&["peers", "kvrocks", "only", "commit"], &["resume"])?;
+        let chosen = match options.text("only") {
+            Some(names) => names.split(',').map(find).collect::<Result<_, _>>()?,
+            None => runs.clone(),
+        };
+        measure_all(&chosen, &options)?;
     }
-    Ok(())
+    publish(&template, &runs)
 }
 
-/// Writes the page and its charts from the template and the saved outputs.
-fn render() -> Result<(), Failure> {
-    let mut page = format!("<!-- Written by `scripts/bench all` from {TEMPLATE}. -->\n");
-    let mut latest: Vec<Table> = Vec::new();
-    let template = fs::read_to_string(TEMPLATE)?;
-    let mut bars = Vec::new();
-    for line in template.lines() {
-        if line == "@machine" {
-            page += &saved_output(MACHINE)?;
-        } else if let Some(arguments) = line.strip_prefix("@run ") {
-            latest = tables::parse(&saved_output(arguments)?);
-            page += &format!("```sh\nscripts/bench {arguments}\n```\n");
-            page += &tables::render(&latest);
-        } else if let Some(row) = line.strip_prefix("@bar ") {
-            bars.push(row);
-        } else if let Some(rest) = line.strip_prefix("@chart ") {
-            let (name, title) = rest.split_once(' ').ok_or("@chart needs a name and a title")?;
-            let svg = match latest.first() {
-                Some(table) if !bars.is_empty() => chart::selected(title, table, &bars),
-                _ => chart::ratios(title, &latest),
-            };
-            bars.clear();
-            let svg = svg.ok_or(format!("no ratios for chart {name}"))?;
-            fs::write(format!("docs/images/{name}.svg"), svg)?;
-            page += &format!("![{title}](images/{name}.svg)\n");
-        } else {
-            page += line;
-            page += "\n";
+fn required<'a>(options: &'a Options, name: &str) -> Result<&'a str, String> {
+    options.text(name).ok_or(format!("--{name} is missing"))
+}
+
+/// A failure does not stop the other benchmarks.
+fn measure_all(runs: &[(&str, &str)], options: &Options) -> Result<(), Failure> {
+    let head = output_of("git", &["rev-parse", "--short=8", "HEAD"])?;
+    let commit = options.text("commit").unwrap_or(&head);
+    let mut failed = Vec::new();
+    for &(name, arguments) in runs {
+        if options.has("resume") && template::result(&pending()?, name).is_some() {
+            continue;
         }
+        println!("scripts/bench {arguments}");
+        let started = Instant::now();
+        if let Err(error) = measure(name, arguments, commit, options) {
+            eprintln!("{name} failed: {error}");
+            failed.push(name);
+        }
+        println!("took {} s", started.elapsed().as_secs());
     }
-    fs::write(PAGE, &page)?;
-    println!("wrote {PAGE}");
-    Ok(())
+    if failed.is_empty() {
+        return Ok(());
+    }
+    let failed = failed.join(", ");
+    Err(format!("{failed} failed; add --resume to repeat that, or --render the rest").into())
 }
 
-fn saved_path(name: &str) -> PathBuf {
-    Path::new(OUTPUTS).join(name.replace(|c: char| !c.is_alphanumeric(), "-"))
-}
-
-fn saved_output(name: &str) -> Result<String, String> {
-    fs::read_to_string(saved_path(name))
-        .map_err(|error| format!("no result for '{name}' ({error}); --resume measures it"))
-}
-
-fn measure(arguments: &str, peers: &str) -> Result<(), Failure> {
-    let mut command = Command::new("scripts/bench");
+fn measure(name: &str, arguments: &str, commit: &str, options: &Options) -> Result<(), Failure> {
     // The quotes are for a reader's shell.
-    command.args(arguments.split(' ').map(|word| word.trim_matches('\''))).stderr(Stdio::inherit());
-    if arguments.split(' ').next().is_some_and(|name| WITH_PEERS.contains(&name)) {
-        command.args(["--peers", peers]);
+    let mut words: Vec<_> = arguments.split(' ').map(|word| word.trim_matches('\'')).collect();
+    let mut origin = origin(arguments, commit)?;
+    if WITH_PEERS.contains(&words[0]) {
+        let peers = required(options, "peers")?;
+        words.extend(["--peers", peers]);
+        origin += &format!("\nPeers: {}.", versions(peers)?);
+    } else if WITH_KVROCKS.contains(&words[0]) {
+        let text = output_of(required(options, "kvrocks")?, &["--version"])?;
+        let version = text.split_whitespace().find(|word| word.starts_with(char::is_numeric));
+        origin += &format!("\nPeer: Kvrocks {}.", version.ok_or("Kvrocks reports no version")?);
     }
-    let output = command.output()?;
+    save(name, arguments, &origin, &output_of("scripts/bench", &words)?)
+}
+
+fn origin(arguments: &str, commit: &str) -> Result<String, Failure> {
+    let disk = if arguments.starts_with("volume") && !arguments.contains("--disk local") {
+        "modelled network volume".to_owned()
+    } else {
+        format!("local, {}", output_of("findmnt", &["-fno", "FSTYPE", "-T", "."])?)
+    };
+    Ok(format!("Commit: {commit}. Disk: {disk}. Machine: {}.", machine::description()))
+}
+
+fn command_block(arguments: &str) -> String {
+    format!("```sh\nscripts/bench {arguments}\n```\n")
+}
+
+fn save(name: &str, arguments: &str, origin: &str, output: &str) -> Result<(), Failure> {
+    let tables = tables::render(&tables::parse(output));
+    if tables.is_empty() {
+        return Err(format!("the output has no table\n{output}").into());
+    }
+    let result = format!("{}\n{origin}\n{tables}", command_block(arguments));
+    fs::create_dir_all("target")?;
+    Ok(fs::write(PENDING, template::marked(name, &result) + &pending()?)?)
+}
+
+fn pending() -> std::io::Result<String> {
+    if Path::new(PENDING).exists() { fs::read_to_string(PENDING) } else { Ok(String::new()) }
+}
+
+/// Writes the page and its charts.
+fn publish(template: &str, runs: &[(&str, &str)]) -> Result<(), Failure> {
+    let page = Page::render(template, &(pending()? + &fs::read_to_string(PAGE)?))?;
+    for (name, svg) in &page.charts {
+        fs::write(format!("docs/images/{name}.svg"), svg)?;
+    }
+    let notice = format!("<!-- Written by `scripts/bench all` from {TEMPLATE}. -->\n");
+    fs::write(PAGE, notice + &page.text)?;
+    if Path::new(PENDING).exists() {
+        fs::remove_file(PENDING)?;
+    }
+    println!("wrote {PAGE}");
+    let outdated = runs.iter().filter(|run| !page.text.contains(&command_block(run.1)));
+    let names: Vec<_> = outdated.map(|run| run.0).collect();
+    if !names.is_empty() {
+        println!("measured with an earlier command: {}", names.join(","));
+    }
+    Ok(())
+}
+
+fn output_of(program: &str, arguments: &[&str]) -> Result<String, Failure> {
+    let output = Command::new(program).args(arguments).stderr(Stdio::inherit()).output()?;
     let text = String::from_utf8(output.stdout)?;
     if !output.status.success() {
-        return Err(format!("{}\n{text}", output.status).into());
+        return Err(format!("{program}: {}\n{text}", output.status).into());
     }
-    if tables::parse(&text).is_empty() {
-        return Err(format!("it printed no table\n{text}").into());
-    }
-    Ok(fs::write(saved_path(arguments), text)?)
-}
-
-fn describe_machine(peers: &str, kvrocks: &str) -> Result<String, Failure> {
-    let commit = Command::new("git").args(["rev-parse", "--short=8", "HEAD"]).output()?.stdout;
-    let kvrocks = String::from_utf8(Command::new(kvrocks).arg("--version").output()?.stdout)?;
-    let kvrocks = kvrocks.split_whitespace().find(|word| word.starts_with(char::is_numeric));
-    Ok(format!(
-        "- Machine: {}.\n- Commit: {}.\n- Peers: {}. Beyond memory: Kvrocks {}.\n",
-        machine::description(),
-        String::from_utf8(commit)?.trim(),
-        versions(peers)?,
-        kvrocks.ok_or("Kvrocks reports no version")?,
-    ))
+    Ok(text.trim().to_owned())
 }
 
 fn versions(peers: &str) -> Result<String, Failure> {

@@ -20,7 +20,9 @@ pub fn parse(output: &str) -> Vec<Table> {
     let mut tables: Vec<Table> = Vec::new();
     let (mut section, mut in_table) = (None, false);
     for line in output.lines() {
-        if let Some(title) = line.strip_prefix("## ") {
+        // The page has the titles in bold.
+        let bold = line.strip_prefix("**").and_then(|rest| rest.strip_suffix("**"));
+        if let Some(title) = line.strip_prefix("## ").or(bold) {
             section = Some(title.to_owned());
         }
         let is_row = line.starts_with('|');

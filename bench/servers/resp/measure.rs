@@ -75,7 +75,10 @@ pub fn run_length(server: Target, load: &Workload, time: Duration) -> Result<Len
     } else {
         load.keys().min(2_000)
     };
-    let measured = measure(server, load, Length::Requests(trial.max(fewest)))?;
+    let first = measure(server, load, Length::Requests(trial.max(fewest)))?;
+    // Connecting takes much of so short a run, which therefore understates the rate.
+    let longer = (first.rate * time.as_secs_f64() / 5.0) as u64;
+    let measured = measure(server, load, Length::Requests(longer.max(trial).max(fewest)))?;
     let wanted = measured.rate * time.as_secs_f64();
     Ok(Length::Requests((wanted as u64).clamp(*REQUESTS.start(), *REQUESTS.end())))
 }
