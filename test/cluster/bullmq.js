@@ -10,6 +10,9 @@ const WORK_MS = 5;
 const PATIENCE_MS = 90_000;
 // BullMQ's own 30 s would only make the end longer: a job whose worker has lost it is found after these two.
 const LOST = { lockDuration: 10_000, stalledInterval: 5_000 };
+// For a long run: limits the rate, and removes all but the latest completed jobs.
+const RATE = Number(process.env.JOBS_PER_SECOND ?? 0);
+const KEPT_JOBS = 200;
 
 const queue = new Queue("mail", { connection });
 const worker = new Worker("mail", work, { connection, concurrency: CONCURRENCY, ...LOST });
@@ -17,6 +20,7 @@ const acknowledged = [];
 const runs = new Map();
 const completions = new Map();
 const stalled = new Set();
+const removed = new Set();
 let connections = 0;
 
 const count = (map, id) => map.set(id, (map.get(id) ?? 0) + 1);
@@ -29,8 +33,20 @@ async function work(job) {
 
 async function add() {
   while (!stopping()) {
+    const pace = RATE && sleep((1000 * ADDING) / RATE);
     const job = await attempt(() => queue.add("welcome", { language: "en", template: "welcome" }));
     if (job) acknowledged.push(job.id);
+    await pace;
+  }
+}
+
+/** Notes a job as completed before it removes it, because the removal's reply can be lost. */
+async function removeCompleted() {
+  while (RATE && !stopping()) {
+    await sleep(500);
+    const ids = (await attempt(() => queue.getRanges(["completed"], KEPT_JOBS, -1))) ?? [];
+    for (const id of ids) removed.add(id);
+    await Promise.all(ids.map((id) => attempt(() => queue.remove(id))));
   }
 }
 
@@ -52,11 +68,11 @@ async function main() {
   worker.on("stalled", (id) => stalled.add(id));
   await queue.waitUntilReady();
   console.log("begun");
-  await Promise.all(Array.from({ length: ADDING }, add));
+  await Promise.all([...Array.from({ length: ADDING }, add), removeCompleted()]);
   await workOff();
 
   const latest = new Map(acknowledged.map((id, index) => [id, index]));
-  const completed = new Set(await queue.getRanges(["completed"], 0, -1));
+  const completed = new Set([...removed, ...(await queue.getRanges(["completed"], 0, -1))]);
   // A number that is given to a second job was lost with the first one.
   const missing = acknowledged.filter((id, index) => !completed.has(id) || latest.get(id) !== index);
   const repeated = twice(runs) + twice(completions);
