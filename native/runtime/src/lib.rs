@@ -9,6 +9,7 @@
 
 mod backoff;
 pub mod channel;
+pub mod lock_count;
 pub mod random;
 pub mod sim;
 pub mod sync;

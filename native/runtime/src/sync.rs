@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 pub use parking_lot::{MutexGuard, ReentrantMutexGuard, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::sim::task::{self, Event};
-use crate::time;
+use crate::{lock_count, time};
 
 #[inline(always)]
 fn acquire<G>(try_lock: impl Fn() -> Option<G>, lock: impl FnOnce() -> G) -> G {
@@ -53,15 +53,18 @@ impl<T> Mutex<T> {
 
     #[inline]
     pub fn lock(&self) -> MutexGuard<'_, T> {
+        lock_count::note(self);
         acquire(|| self.0.try_lock(), || self.0.lock())
     }
 
     #[inline]
     pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
+        lock_count::note(self);
         self.0.try_lock()
     }
 
     pub fn try_lock_until(&self, deadline: Instant) -> Option<MutexGuard<'_, T>> {
+        lock_count::note(self);
         acquire_until(deadline, || self.0.try_lock(), |at| self.0.try_lock_until(at))
     }
 
@@ -81,6 +84,7 @@ impl<T> ReentrantMutex<T> {
     }
 
     pub fn lock(&self) -> ReentrantMutexGuard<'_, T> {
+        lock_count::note(self);
         acquire(|| self.0.try_lock(), || self.0.lock())
     }
 }
@@ -101,21 +105,25 @@ impl<T> RwLock<T> {
 
     #[inline]
     pub fn read(&self) -> RwLockReadGuard<'_, T> {
+        lock_count::note(self);
         acquire(|| self.0.try_read(), || self.0.read())
     }
 
     #[inline]
     pub fn write(&self) -> RwLockWriteGuard<'_, T> {
+        lock_count::note(self);
         acquire(|| self.0.try_write(), || self.0.write())
     }
 
     #[inline]
     pub fn try_read(&self) -> Option<RwLockReadGuard<'_, T>> {
+        lock_count::note(self);
         self.0.try_read()
     }
 
     #[inline]
     pub fn try_write(&self) -> Option<RwLockWriteGuard<'_, T>> {
+        lock_count::note(self);
         self.0.try_write()
     }
 
@@ -130,10 +138,12 @@ impl<T> RwLock<T> {
     }
 
     pub fn try_read_until(&self, deadline: Instant) -> Option<RwLockReadGuard<'_, T>> {
+        lock_count::note(self);
         acquire_until(deadline, || self.0.try_read(), |at| self.0.try_read_until(at))
     }
 
     pub fn try_write_until(&self, deadline: Instant) -> Option<RwLockWriteGuard<'_, T>> {
+        lock_count::note(self);
         acquire_until(deadline, || self.0.try_write(), |at| self.0.try_write_until(at))
     }
 

@@ -20,7 +20,7 @@ const CLOCK_READ_TIME: Duration = Duration::from_nanos(100);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// False in the product, whose locks and clocks then cost what their namesakes do.
-const CAN_SIMULATE: bool = cfg!(any(test, feature = "simulation"));
+pub(crate) const CAN_SIMULATE: bool = cfg!(any(test, feature = "simulation"));
 
 /// Spares a process without simulations the access to thread-local storage.
 static ANY_SIMULATION: AtomicBool = AtomicBool::new(false);
