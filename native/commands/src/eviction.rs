@@ -74,6 +74,11 @@ pub enum EvictionOutcome {
     NoCandidates,
 }
 
+/// A counter that shares no cache line with the settings, which every command reads.
+#[derive(Default)]
+#[repr(align(128))]
+struct OwnLine(AtomicU64);
+
 /// Eviction settings, state and statistics.
 pub struct Eviction {
     /// In bytes; 0 for no limit.
@@ -86,7 +91,7 @@ pub struct Eviction {
     usage: Arc<Usage>,
     /// The last eviction pass found no key to evict.
     exhausted: AtomicBool,
-    evicted: AtomicU64,
+    evicted: Box<OwnLine>,
     /// Unix milliseconds since when the limit has been exceeded; 0 while it is not.
     exceeded_since: AtomicU64,
     /// Total milliseconds of earlier periods over the limit.
@@ -103,7 +108,7 @@ impl Default for Eviction {
             databases: DatabaseSet::default(),
             usage: Arc::default(),
             exhausted: AtomicBool::new(false),
-            evicted: AtomicU64::new(0),
+            evicted: Box::default(),
             exceeded_since: AtomicU64::new(0),
             exceeded: AtomicU64::new(0),
         }
@@ -206,7 +211,7 @@ impl Eviction {
 
     /// Number of keys evicted since startup.
     pub fn evicted(&self) -> u64 {
-        self.evicted.load(Relaxed)
+        self.evicted.0.load(Relaxed)
     }
 
     /// Milliseconds for which the limit has been exceeded: in total, and in the current period.
@@ -386,14 +391,22 @@ impl Eviction {
         let deleted = Self::delete(access, key);
         access.set_replaying(false);
         deleted?;
-        self.evicted.fetch_add(1, Relaxed);
+        self.evicted.0.fetch_add(1, Relaxed);
         events.note(Class::Evicted, "evicted", key);
         Ok(())
     }
 
     fn note(&self, result: EvictionOutcome, now_ms: u64) {
-        self.exhausted.store(result == EvictionOutcome::NoCandidates, Relaxed);
-        if result != EvictionOutcome::WithinLimit {
+        // Every command reads these two, so they are written only when they change.
+        let is_exhausted = result == EvictionOutcome::NoCandidates;
+        if self.exhausted.load(Relaxed) != is_exhausted {
+            self.exhausted.store(is_exhausted, Relaxed);
+        }
+        let is_exceeded = result != EvictionOutcome::WithinLimit;
+        if is_exceeded == (self.exceeded_since.load(Relaxed) != 0) {
+            return;
+        }
+        if is_exceeded {
             let _ = self.exceeded_since.compare_exchange(0, now_ms, Relaxed, Relaxed);
             return;
         }

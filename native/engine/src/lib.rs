@@ -63,13 +63,13 @@ pub use maintenance::disk::usable_space;
 pub use maintenance::scrub::{Verifier, VerifyError};
 pub use open::offload::offload;
 pub use open::read_only::{ReadOnlyStore, ScanError, TemporaryCopy, Visitor};
-pub use store::access::MAX_REWRITTEN;
 pub use store::access::census::Census;
 pub use store::access::{
     Access, EarlierCommands, Entry, Hint, Keep, Key, LockUsage, Locked, Op, Order, PinnedObject,
     PinnedValue, Source, ValueInfo, Victim,
 };
 pub use store::access::{Exported, LargeValue, NumberedPage, PageImport};
+pub use store::access::{MAX_HELD_KEYS, MAX_REWRITTEN};
 pub use store::core::CLOCK_SETTLING_MS;
 pub use store::corruption::ScrubStatus;
 pub use store::damage::DamagedKey;

@@ -262,3 +262,28 @@ fn a_tiny_limit_is_exceeded_by_an_empty_store() {
     fixture.run("CONFIG SET maxmemory 0");
     assert_eq!(fixture.run("SET k v"), "+OK\r\n");
 }
+
+#[test]
+fn a_large_limit_is_kept_without_the_exact_size() {
+    const LARGE: u64 = 16 << 20;
+    let mut fixture = limited("allkeys-random");
+    fixture.run(&format!("CONFIG SET maxmemory {LARGE}"));
+    for n in 0..2500 {
+        fixture.run(&format!("SET key:{n} {}", "x".repeat(6000 + n)));
+    }
+    fixture.run("PING");
+    assert!(evicted(&fixture) > 0);
+    assert!((LARGE - LARGE / 500..=LARGE).contains(&data_bytes(&fixture)));
+}
+
+#[test]
+fn with_more_shards_than_keys_the_policy_still_chooses() {
+    let mut fixture = Fixture::with(Default::default(), |engine| engine.shards = 128);
+    fixture.run(&format!("CONFIG SET maxmemory {LIMIT} maxmemory-policy volatile-ttl"));
+    fixture.run("SET lasting value EX 1000000");
+    for n in 0..200 {
+        fixture.run(&format!("SET key:{n} {} EX 1000", "x".repeat(5000)));
+    }
+    assert!(evicted(&fixture) > 100);
+    assert_eq!(fixture.run("EXISTS lasting"), ":1\r\n");
+}

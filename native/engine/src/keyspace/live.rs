@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::base::sync::CachePadded;
 use crate::format::address::{MERGED, Region, position, region};
 use crate::format::record::delta::Member;
 use crate::keyspace::index::Slot;
+use crate::keyspace::size_bound::{Ceiling, SizeBound};
 
 /// The live part of a segment: the records that some index entry points to, or that belong to a
 /// chain.
@@ -63,8 +65,9 @@ pub(crate) const ENTRY: u64 = 16 * 4 / 3;
 #[repr(align(64))]
 pub(crate) struct DataSize {
     bytes: AtomicU64,
-    /// Bytes of pages that roots have stopped referring to, since the store was opened.
-    released: AtomicU64,
+    /// Bytes of pages that roots have stopped referring to, since the store was opened. It seldom
+    /// changes, and each eviction reads it.
+    released: CachePadded<AtomicU64>,
 }
 
 impl DataSize {
@@ -83,8 +86,12 @@ impl DataSize {
         }
     }
 
-    fn set(&self, bytes: u64) {
+    /// Returns the new size.
+    #[inline]
+    fn change(&self, before: u64, after: u64) -> u64 {
+        let bytes = (self.bytes() + after).saturating_sub(before);
         self.bytes.store(bytes, Ordering::Relaxed);
+        bytes
     }
 }
 
@@ -127,11 +134,22 @@ pub(crate) struct Live {
     shift: u32,
     regions: [Vec<Account>; 2],
     size: Arc<DataSize>,
+    ceiling: Ceiling,
 }
 
 impl Live {
     pub(crate) fn new(shift: u32) -> Live {
-        Live { shift, regions: [Vec::new(), Vec::new()], size: Arc::default() }
+        Live {
+            shift,
+            regions: [Vec::new(), Vec::new()],
+            size: Arc::default(),
+            ceiling: Ceiling::default(),
+        }
+    }
+
+    /// Counts the shard's size in `bound` from now on.
+    pub(crate) fn report_to(&mut self, bound: &Arc<SizeBound>) {
+        self.ceiling = Ceiling::new(bound, self.size.bytes());
     }
 
     /// The size of all live data, readable without the lock.
@@ -161,14 +179,14 @@ impl Live {
         let account = self.count_in(address, slot.weight());
         account.plain.weight += slot.weight();
         account.plain.bytes += len;
-        self.resize(0, len + ENTRY);
+        self.ceiling.grow_to(self.size.change(0, len + ENTRY));
     }
 
     /// Discounts such an entry, and returns the length that it counted for.
     #[inline]
     pub(crate) fn remove(&mut self, address: u64, slot: Slot, len: Option<u64>) -> u64 {
         let len = self.count_out(address, slot.weight()).take(slot.weight(), len);
-        self.resize(len + ENTRY, 0);
+        self.ceiling.shrink_to(self.size.change(len + ENTRY, 0));
         len
     }
 
@@ -190,7 +208,7 @@ impl Live {
     pub(crate) fn lengthen(&mut self, address: u64, more: u64) {
         if more > 0 {
             self.account(address).plain.bytes += more;
-            self.resize(0, more);
+            self.ceiling.grow_to(self.size.change(0, more));
         }
     }
 
@@ -198,7 +216,9 @@ impl Live {
     /// report their size this way; counting their members does not change it.
     #[inline]
     pub(crate) fn resize(&mut self, before: u64, after: u64) {
-        self.size.set((self.size.bytes() + after).saturating_sub(before));
+        let bytes = self.size.change(before, after);
+        self.ceiling.grow_to(bytes);
+        self.ceiling.shrink_to(bytes);
     }
 
     /// The weights of all records in a region that belong to no chain.

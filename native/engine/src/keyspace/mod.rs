@@ -9,6 +9,7 @@ pub(crate) mod missing;
 pub(crate) mod object;
 pub(crate) mod paged;
 pub(crate) mod shard;
+pub(crate) mod size_bound;
 pub(crate) mod tally;
 pub(crate) mod usage;
 pub(crate) mod working_set;

@@ -1,6 +1,7 @@
 //! A shard: the part of every key space that one lock protects.
 
 mod corrupt_values;
+mod key_queue;
 mod listing;
 mod names;
 mod reservation;
@@ -19,6 +20,7 @@ use crate::keyspace::live::Live;
 use crate::keyspace::tally::Tally;
 
 pub(crate) use corrupt_values::{CorruptValue, CorruptValues};
+pub(crate) use key_queue::KeyQueue;
 use listing::ListingChanges;
 pub(crate) use listing::{Listed, ListingChange};
 pub(crate) use names::{Name, NameLimit, Names};

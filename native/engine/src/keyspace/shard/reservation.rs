@@ -7,14 +7,23 @@
 //! The reservation keeps their reads valid meanwhile: other commands may read what is reserved but
 //! not lock it for writing. No expired key is removed from the shard, and no chain becomes a plain
 //! record, to which a delta could not be added.
+//!
+//! A transaction may also [hold](crate::Access::begin_with_keys) single keys between its commands. A
+//! busy shard always has some, so they keep the background work only from those keys.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use ferric_runtime::sync::{Condvar, Mutex};
+use ferric_runtime::thread;
 
 use super::{Shard, View};
+
+/// Checks of a held key before a thread sleeps. They take about as long as a short script.
+const MAX_CHECKS: u32 = 64;
+const SPINS_PER_CHECK: u32 = 50;
+const CHECKS_PER_YIELD: u32 = 16;
 
 /// The part of a shard that a command is going to use.
 #[derive(Clone, Copy)]
@@ -30,8 +39,9 @@ impl Scope<'_> {
 }
 
 /// What is reserved of a shard. It grows only under the shard's lock, so a caller that holds that
-/// lock can rely on finding something free.
+/// lock can rely on finding something free. Aligned, to leave lock-free readers their cache line.
 #[derive(Default)]
+#[repr(align(64))]
 pub(crate) struct Reservation {
     /// Whether anything is reserved.
     held: AtomicBool,
@@ -44,6 +54,8 @@ struct Parts {
     is_whole: bool,
     /// The sorted hashes of the keys of each long command.
     keys: Vec<Arc<[u32]>>,
+    /// The hashes of the keys that transactions hold.
+    held_keys: Vec<u32>,
 }
 
 impl Parts {
@@ -52,6 +64,19 @@ impl Parts {
     }
 
     fn keys_overlap(&self, scope: Scope<'_>) -> bool {
+        self.long_keys_overlap(scope)
+            || match scope {
+                Scope::Keys(hashes) => hashes.iter().any(|hash| self.held_keys.contains(hash)),
+                Scope::Shard => !self.held_keys.is_empty(),
+            }
+    }
+
+    /// [`Parts::overlap`] without the held keys.
+    fn long_overlap(&self, scope: Scope<'_>) -> bool {
+        self.is_whole || self.long_keys_overlap(scope)
+    }
+
+    fn long_keys_overlap(&self, scope: Scope<'_>) -> bool {
         let is_reserved = |hash| self.keys.iter().any(|keys| keys.binary_search(hash).is_ok());
         match scope {
             Scope::Keys(hashes) => hashes.iter().any(is_reserved),
@@ -61,10 +86,49 @@ impl Parts {
 }
 
 impl Reservation {
-    /// Sleeps until nothing of `scope` is reserved; false if the deadline comes first.
-    pub(crate) fn wait(&self, scope: Scope<'_>, deadline: Option<Instant>) -> bool {
+    /// Ends [`Shard::hold_key`].
+    pub(crate) fn release_key(&self, hash: u32) {
+        self.shrink(|parts| parts.held_keys.retain(|held| *held != hash));
+    }
+
+    fn shrink(&self, remove: impl FnOnce(&mut Parts)) {
         let mut parts = self.parts.lock();
-        while parts.overlap(scope) {
+        remove(&mut parts);
+        self.held.store(parts.overlap(Scope::Shard), Ordering::Release);
+        self.ended.notify_all();
+    }
+
+    /// Whether anything of `scope` is reserved by a long command, or for a wait for the disk.
+    pub(crate) fn is_long(&self, scope: Scope<'_>) -> bool {
+        self.held.load(Ordering::Acquire) && self.parts.lock().long_overlap(scope)
+    }
+
+    /// Spins for a moment until nothing of `scope` is reserved; false if something still is.
+    pub(crate) fn spin(&self, scope: Scope<'_>) -> bool {
+        (1..=MAX_CHECKS).any(|check| {
+            match check % CHECKS_PER_YIELD {
+                0 => thread::yield_now(),
+                _ => (0..SPINS_PER_CHECK).for_each(|_| std::hint::spin_loop()),
+            }
+            !self.parts.lock().overlap(scope)
+        })
+    }
+
+    /// Whether background work must leave the entries with this hash as they are. The caller has
+    /// the shard's lock.
+    #[inline]
+    pub(crate) fn protects(&self, hash: u32) -> bool {
+        self.held.load(Ordering::Acquire) && {
+            let parts = self.parts.lock();
+            parts.long_overlap(Scope::Shard) || parts.held_keys.contains(&hash)
+        }
+    }
+
+    /// Sleeps until nothing of `scope` is reserved, or [`Reservation::is_long`] no longer returns
+    /// `is_long`. False if the deadline comes first.
+    pub(crate) fn wait(&self, scope: Scope<'_>, is_long: bool, deadline: Option<Instant>) -> bool {
+        let mut parts = self.parts.lock();
+        while parts.overlap(scope) && parts.long_overlap(scope) == is_long {
             match deadline {
                 None => self.ended.wait(&mut parts),
                 Some(at) if self.ended.wait_until(&mut parts, at).timed_out() => return false,
@@ -80,14 +144,10 @@ pub(crate) struct Reserved(Arc<View>, Option<Arc<[u32]>>);
 
 impl Drop for Reserved {
     fn drop(&mut self) {
-        let reservation = &self.0.reservation;
-        let mut parts = reservation.parts.lock();
-        match &self.1 {
+        self.0.reservation.shrink(|parts| match &self.1 {
             Some(own) => parts.keys.retain(|keys| !Arc::ptr_eq(keys, own)),
             None => parts.is_whole = false,
-        }
-        reservation.held.store(parts.overlap(Scope::Shard), Ordering::Release);
-        reservation.ended.notify_all();
+        });
     }
 }
 
@@ -104,7 +164,15 @@ impl Shard {
         self.is_reserved() && self.view.reservation.parts.lock().overlap(scope)
     }
 
-    /// Whether a long command has reserved keys of `scope`.
+    /// Holds a key, which must not be reserved, until [`Reservation::release_key`].
+    pub(crate) fn hold_key(&mut self, hash: u32) {
+        let mut parts = self.view.reservation.parts.lock();
+        debug_assert!(!parts.overlap(Scope::Keys(&[hash])));
+        parts.held_keys.push(hash);
+        self.view.reservation.held.store(true, Ordering::Release);
+    }
+
+    /// Whether keys of `scope` are held, or reserved by a long command.
     pub(crate) fn has_reserved_keys(&self, scope: Scope<'_>) -> bool {
         self.is_reserved() && self.view.reservation.parts.lock().keys_overlap(scope)
     }

@@ -1,12 +1,13 @@
 //! Resets the horizon of the expiry marks after the clock has been set back behind it.
 
 use ferric_runtime::sync::RwLockWriteGuard;
-use ferric_runtime::thread;
+use ferric_runtime::{thread, time};
 
 use super::table::{Precision, sweep_table};
 use crate::format::error::WriteError;
 use crate::keyspace::index::{Due, EXPIRY_UNIT_S};
 use crate::keyspace::missing::Missing;
+use crate::keyspace::shard::Scope;
 use crate::store::core::Core;
 
 /// Tables whose due time is checked per lock hold.
@@ -47,6 +48,12 @@ fn remove_marked(core: &Core) -> Option<bool> {
     let horizon_ms = core.expiry.marks().horizon_ms();
     let before_s = u32::try_from(horizon_ms.div_ceil(1000)).unwrap_or(u32::MAX);
     let before_s = before_s.saturating_add(EXPIRY_UNIT_S);
+    // Scripts could otherwise hold some key at every attempt, and writes would stay paused.
+    let _queued = core.keyspace.key_queue().join(Scope::Shard);
+    let deadline = time::now() + super::ROUND_INTERVAL;
+    for view in core.keyspace.views() {
+        view.reservation.wait(Scope::Shard, false, Some(deadline));
+    }
     for (number, lock) in (0..).zip(core.keyspace.shards()) {
         for space in 0..usize::from(core.keyspace.spaces().count) {
             let mut cursor = 0;

@@ -8,7 +8,7 @@ use crate::format::address::{ChainLocation, disk_record, is_in_log};
 use crate::format::meta::{Change, End};
 use crate::keyspace::index::EXPIRY_UNIT_S;
 use crate::keyspace::missing::{Missing, Part};
-use crate::keyspace::shard::{ExpiryCounts, Shard};
+use crate::keyspace::shard::{ExpiryCounts, Scope, Shard};
 use crate::log::counters::Counters;
 use crate::store::core::Core;
 use crate::store::tally::Sources;
@@ -33,7 +33,7 @@ pub(crate) fn sweep_table(
     (now_ms, precision): (u64, Precision),
     missing: &mut Missing,
 ) -> (usize, u64) {
-    if shard.is_reserved() {
+    if shard.view.reservation.is_long(Scope::Shard) {
         return (0, 0);
     }
     let is_exact = precision == Precision::Exact;
@@ -55,6 +55,7 @@ pub(crate) fn sweep_table(
         let place = ChainLocation::of(slot.address());
         let lost = corrupt_values.get(slot.address());
         if !may_have
+            || view.reservation.protects(slot.hash())
             || !is_exact && lost.is_none() && matches!(place, Some(ChainLocation::Newest(_)))
         {
             return true;

@@ -11,6 +11,10 @@ use crate::keyspace::index::CURSOR_BITS;
 
 /// A store with more shards than this scans several of them as one part.
 const MAX_PARTS: u16 = 400;
+/// So does one with more than this many, if they divide evenly into parts of this size. That leaves
+/// digits of the cursor for the scan of several groups.
+const MAX_SEPARATE_SHARDS: u16 = 10;
+const SHARDS_PER_PART: u16 = 4;
 
 // Lua prints numbers with 14 digits, and scripts commonly keep a cursor as a number.
 const _: () = assert!(first_code(MAX_PARTS + 1) << CURSOR_BITS <= 100_000_000_000_000);
@@ -62,7 +66,8 @@ impl Cursor {
         if self.position != 0 {
             return self;
         }
-        let count = shards.min(MAX_PARTS);
+        let is_joined = shards > MAX_SEPARATE_SHARDS && shards.is_multiple_of(SHARDS_PER_PART);
+        let count = if is_joined { shards / SHARDS_PER_PART } else { shards }.min(MAX_PARTS);
         Cursor { number: self.shards(count).start, count, position: 0 }
     }
 }

@@ -148,7 +148,10 @@ impl Access<'_> {
     /// Notes what an upcoming command will need from disk, so that all of it can be fetched at
     /// once. All calls share one lock timeout.
     pub fn look_for(&mut self, key: &Key<'_>, part: Part) {
-        if let Some(transaction) = self.transaction.take() {
+        if self.holds_keys() && self.is_pending(key.space, key.bytes) {
+            return;
+        }
+        if let Some(transaction) = self.transaction.take_if(|it| it.held.is_none()) {
             if let Some((shard, key)) = transaction.stored(key) {
                 self.note_missing(shard, &key, part);
             }

@@ -2,7 +2,7 @@
 //!
 //! A command releases its locks when it ends, unless they are kept for the next command (see
 //! [`Access::keep_locked`]). In a transaction, each command borrows the locks, which stay held
-//! until the transaction ends.
+//! until the transaction ends, unless it [holds keys](super::held_keys) instead.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -25,6 +25,8 @@ const MAX_LOCK_REUSES: u32 = 64;
 const MAX_SPINS: usize = 10_000;
 /// A spinning thread yields the processor after this many tries.
 const SPINS_PER_YIELD: usize = 250;
+/// A thread that has found held keys this often joins the queue, even if each wait was short.
+const MAX_UNQUEUED_WAITS: u32 = 3;
 
 /// A command with more keys than this prefetches them.
 const PREFETCH_THRESHOLD: usize = 2;
@@ -69,7 +71,7 @@ pub struct LockUsage {
 
 impl LockUsage {
     #[inline]
-    fn add(&mut self, numbers: &[u16]) {
+    pub(super) fn add(&mut self, numbers: &[u16]) {
         self.times += 1;
         self.missed |= !numbers.iter().fold(0u64, |bits, number| bits | 1 << (number % 64));
     }
@@ -139,6 +141,9 @@ impl<'e> Access<'e> {
             keys.into_iter().map(|key| (*key).into()).collect();
         if hints.len() > PREFETCH_THRESHOLD && self.is_large(hints[0].space) {
             self.warm_up(&hints[..hints.len().min(MAX_PREFETCHED_KEYS)]);
+        }
+        if self.holds_keys() {
+            return Ok(Locked { shards: self.hold_and_lock(&hints)?, access: self });
         }
         // Reuses the memory of the previous command's.
         let mut several = std::mem::take(&mut self.locked_keys.several);
@@ -222,7 +227,10 @@ impl<'e> Access<'e> {
             return self.take_lock(number, scope);
         }
         if let Some(transaction) = &mut self.transaction {
-            return transaction.lend(numbers, scope);
+            return match transaction.held {
+                None => transaction.lend(numbers, scope),
+                Some(_) => self.lock_while_holding(numbers, scope),
+            };
         }
         self.locking.add(numbers);
         self.release_kept();
@@ -232,7 +240,10 @@ impl<'e> Access<'e> {
     /// [`Access::take_locks`] for one shard.
     fn take_lock(&mut self, number: u16, scope: Scope<'_>) -> Result<LockedShards<'e>, Contended> {
         if let Some(transaction) = &mut self.transaction {
-            return transaction.lend(&[number], scope);
+            return match transaction.held {
+                None => transaction.lend(&[number], scope),
+                Some(_) => self.lock_while_holding(&[number], scope),
+            };
         }
         self.locking.add(&[number]);
         if let Some(kept) = self.take_kept(number) {
@@ -255,6 +266,9 @@ impl<'e> Access<'e> {
         scope: Scope<'_>,
     ) -> Result<LockedShards<'e>, Contended> {
         let (mut shards, mut deadline) = (LockedShards::new(), None);
+        let core: &'e Core = self.core;
+        let mut queued = None;
+        let mut waits = 0;
         while let Some(&number) = numbers.get(shards.len()) {
             let shard = self.wait_for(number)?;
             if !shard.has_reserved(scope) {
@@ -267,8 +281,18 @@ impl<'e> Access<'e> {
             drop(shard);
             shards.clear();
             deadline = deadline.or_else(|| Some(time::now() + self.lock_timeout?));
-            let reservation = &self.core.keyspace.views()[usize::from(number)].reservation;
-            if !self.guard.repin_after(|| reservation.wait(scope, deadline)) {
+            let reservation = &core.keyspace.views()[usize::from(number)].reservation;
+            waits += 1;
+            let is_long = reservation.is_long(scope);
+            if is_long {
+                // Others would otherwise wait for that too.
+                queued = None;
+            } else if waits <= MAX_UNQUEUED_WAITS && reservation.spin(scope) {
+                continue;
+            } else {
+                queued.get_or_insert_with(|| core.keyspace.key_queue().join(scope));
+            }
+            if !self.guard.repin_after(|| reservation.wait(scope, is_long, deadline)) {
                 return Err(Contended);
             }
         }
@@ -282,7 +306,7 @@ impl<'e> Access<'e> {
         if shards.is_empty() {
             // Already returned.
         } else if let Some(transaction) = &mut self.transaction {
-            transaction.take_back(std::mem::take(shards));
+            transaction.end_command(std::mem::take(shards), self.now_s);
         } else if keep && shards.len() == 1 {
             self.kept = KeptLock::Exclusive(std::mem::take(shards));
         } else {
@@ -319,8 +343,8 @@ impl<'e> Access<'e> {
                 self.without_timeout(|access| access.wait_to_read(number)).map(ShardReadGuard::Own)
             }
             None => self.wait_to_read(number).map(ShardReadGuard::Own),
-            Some(transaction) => {
-                let shards = transaction.lend(&[number], Scope::NO_KEYS)?;
+            Some(_) => {
+                let shards = self.take_lock(number, Scope::NO_KEYS)?;
                 let place = shards.iter().position(|(held, _)| *held == number);
                 place.map(|place| ShardReadGuard::Borrowed(shards, place)).ok_or(Contended)
             }

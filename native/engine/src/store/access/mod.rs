@@ -24,6 +24,7 @@ mod durable_keys;
 mod find;
 mod flush_swap;
 mod follower;
+mod held_keys;
 mod keyspace;
 mod locks;
 mod log_order;
@@ -50,6 +51,7 @@ mod write_back;
 
 use durable_keys::DurableKeys;
 pub use follower::FollowerRead;
+pub use held_keys::MAX_HELD_KEYS;
 use locks::{KeptLock, LockedKeys};
 pub use locks::{LockUsage, Locked};
 pub(crate) use log_order::LogOrderEntry;

@@ -249,6 +249,7 @@ impl<'e> Locked<'_, 'e> {
     /// those are unknown, it reserves the whole shards, unless that has happened.
     fn reserve(&mut self) -> Vec<Reserved> {
         let keys = match &mut self.access.transaction {
+            Some(transaction) if transaction.held.is_some() => return Vec::new(),
             Some(transaction) => transaction.narrow_reservation(),
             None => self.access.locked_keys.sorted(),
         };

@@ -14,9 +14,13 @@ impl Access<'_> {
     /// Whether a key space is too large for the CPU caches, so that [`Access::warm_up`] is
     /// worthwhile.
     pub fn is_large(&self, space: u16) -> bool {
-        let spaces =
+        let mut spaces =
             self.core.keyspace.views().iter().filter_map(|view| view.space(space, &self.guard));
-        spaces.map(|space| space.index.len(&self.guard)).sum::<usize>() > CACHED_TABLES
+        let mut tables = 0;
+        spaces.any(|space| {
+            tables += space.index.len(&self.guard);
+            tables > CACHED_TABLES
+        })
     }
 
     /// The number of the key space with this generation, if [`Access::is_large`] and its shards are

@@ -11,6 +11,7 @@
 //!
 //! During a long command, only the keys that it has used so far are reserved. Those stay unchanged
 //! until it commits, and it reads the others later, so it takes effect at its commit as a whole.
+//! A transaction can also work like that [throughout](super::held_keys).
 
 use std::sync::Arc;
 
@@ -18,6 +19,7 @@ use ferric_runtime::random::HashSet;
 use smallvec::SmallVec;
 
 use super::flush_swap::Arrangement;
+use super::held_keys::HeldKeys;
 use super::locks::{LockedShards, ascending};
 use super::pending::{Change, Pending, Value};
 use super::pending_memory::PendingMemory;
@@ -44,6 +46,8 @@ const MAX_RESERVED_KEYS: usize = 1024;
 pub(super) struct Transaction<'e> {
     /// The locked shards, which each command borrows.
     shards: LockedShards<'e>,
+    /// Set while it holds keys. It has no shards between its commands then.
+    pub(super) held: Option<Box<HeldKeys<'e>>>,
     /// Whether it waits for keys on disk instead of being run again.
     pub(super) waits: bool,
     /// Its shard reservations, from the first wait on.
@@ -52,7 +56,7 @@ pub(super) struct Transaction<'e> {
     used: Option<Vec<u32>>,
     /// Whether it has borrowed objects, and how often it has returned some to release its locks.
     has_tentative: bool,
-    pauses: u32,
+    pub(super) pauses: u32,
     /// A command needed a shard that is not locked, or a key that a long command has reserved.
     widen: bool,
     has_met_reserved_key: bool,
@@ -78,9 +82,10 @@ pub(super) enum Newest<'k> {
 }
 
 impl<'e> Transaction<'e> {
-    fn new(shards: LockedShards<'e>, used: Option<Vec<u32>>) -> Transaction<'e> {
+    pub(super) fn new(shards: LockedShards<'e>, used: Option<Vec<u32>>) -> Transaction<'e> {
         Transaction {
             shards,
+            held: None,
             waits: false,
             reserved: Vec::new(),
             used,
@@ -104,7 +109,10 @@ impl<'e> Transaction<'e> {
         scope: Scope<'_>,
     ) -> Result<LockedShards<'e>, Contended> {
         for number in numbers {
-            let shard = self.shards.iter().find(|(held, _)| held == number);
+            // With all shards locked, a shard's number is its place.
+            let is_it = |(locked, _): &&(u16, _)| locked == number;
+            let shard = self.shards.get(usize::from(*number)).filter(is_it);
+            let shard = shard.or_else(|| self.shards.iter().find(is_it));
             if shard.is_none_or(|(_, shard)| shard.has_reserved_keys(scope)) {
                 self.widen = true;
                 self.has_met_reserved_key |= shard.is_some();
@@ -145,6 +153,42 @@ impl<'e> Transaction<'e> {
     /// Takes back the locks that a command borrowed.
     pub(super) fn take_back(&mut self, shards: LockedShards<'e>) {
         self.shards = shards;
+    }
+
+    /// [`Transaction::take_back`], but releases the locks if the keys are held.
+    pub(super) fn end_command(&mut self, shards: LockedShards<'e>, now_s: u32) {
+        self.take_back(shards);
+        if self.held.is_some() {
+            self.unlock(now_s);
+        }
+    }
+
+    #[inline(never)]
+    fn unlock(&mut self, now_s: u32) {
+        self.revert_tentative(now_s);
+        self.shards.clear();
+    }
+
+    /// Releases the held keys, whose shards stay locked from now on.
+    pub(super) fn exchange_keys_for(&mut self, shards: LockedShards<'e>) {
+        self.shards = shards;
+        self.pauses = 0;
+        if let (Some(held), Some(used)) = (self.held.take(), &mut self.used) {
+            used.extend(held.hashes());
+        }
+    }
+
+    /// Notes that it has to run again with all shards, because another thread was in its way.
+    pub(super) fn note_conflict(&mut self) -> Contended {
+        self.widen = true;
+        self.has_met_reserved_key = true;
+        Contended
+    }
+
+    /// The shards of the keys that it has written or claimed, ascending.
+    pub(super) fn changed_shards(&self, core: &Core) -> SmallVec<[u16; 8]> {
+        let claimed = self.claimed.iter().map(|(_, name)| core.shard_of(name));
+        ascending(self.pending.all().map(|change| change.key().shard).chain(claimed))
     }
 
     /// See [`Access::wait_keeping`].
@@ -340,12 +384,17 @@ impl<'e> Access<'e> {
     /// Ends the transaction by writing all that is pending, or nothing.
     ///
     /// # Errors
-    /// See [`WriteError`]; nothing has happened then.
+    /// See [`WriteError`]; nothing has happened then. One that holds keys may also find that it
+    /// [needs more shards](Access::needs_more_shards), and has to be rolled back.
     pub fn commit(&mut self) -> Result<(), WriteError> {
+        if self.holds_keys() {
+            self.lock_for_commit().map_err(ReadError::from)?;
+        }
         let Some(mut transaction) = self.transaction.take() else { return Ok(()) };
         transaction.revert_tentative(self.now_s);
-        let Transaction { shards, waits, mut reserved, arrangement, pending, claimed, .. } =
-            *transaction;
+        let Transaction {
+            shards, held, waits, mut reserved, arrangement, pending, claimed, ..
+        } = *transaction;
         let plan = arrangement.as_ref().filter(|it| !it.is_noop());
         let mut locked = Locked { access: self, shards };
         pending.finish(|ops, updates| {
@@ -367,6 +416,7 @@ impl<'e> Access<'e> {
         })?;
         // Dropping `locked` may write changes back, which waits for reservations.
         drop(reserved);
+        drop(held);
         for (space, bytes) in &claimed {
             let shard = locked.access.core.shard_of(bytes);
             let key = locked.access.key(*space, shard, bytes);

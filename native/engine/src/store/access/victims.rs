@@ -7,7 +7,14 @@ use super::{Access, Key, Locked};
 use crate::format::error::{Contended, ReadError};
 use crate::keyspace::index::Slot;
 use crate::keyspace::missing::Part;
+use crate::keyspace::size_bound::MAX_SLACK_BYTES;
 use crate::keyspace::usage::{FIRST_COUNT, frequency};
+
+/// The size of the data may be overestimated by the limit divided by this.
+const SLACK_DIVISOR: u64 = 512;
+/// Further shards are sampled until this many keys could have been chosen. With few keys in many
+/// shards, the only key of a shard would otherwise be evicted however much it is used.
+const MIN_CANDIDATES: usize = 16;
 
 /// Which of the sampled keys is evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,19 +57,28 @@ pub struct Victim {
 impl Access<'_> {
     /// Whether the data take more than `limit` bytes, in memory or not. Returns false while the
     /// size is unknown, for a moment after a flush, or until the collector has measured the values
-    /// with pages.
+    /// with pages. A large limit may count as exceeded up to 0.2 % early.
     #[inline]
     pub fn exceeds(&self, limit: u64) -> bool {
-        self.core.record_bytes() > limit
+        let bound = self.core.keyspace.size_bound().bytes();
+        bound > limit && self.exceeds_without_garbage(bound, limit)
+    }
+
+    #[inline(never)]
+    fn exceeds_without_garbage(&self, bound: u64, limit: u64) -> bool {
+        let slack = self.core.keyspace.shards().len() as u64 * MAX_SLACK_BYTES;
+        // A full cache stays at its limit, and would otherwise need the exact sum for each command.
+        let bytes = if slack <= limit / SLACK_DIVISOR { bound } else { self.core.record_bytes() };
+        bytes > limit
             // Garbage is measured by its elements. Their pages are longer, but hardly twice as
             // long.
-            && self.core.record_bytes().saturating_sub(2 * self.core.garbage_bytes()) > limit
+            && bytes.saturating_sub(2 * self.core.garbage_bytes()) > limit
             && self.core.keyspace.spaces().uncounted.load(Relaxed) == 0
             && !self.core.awaits_collection()
     }
 
     /// The best victim among about `samples` entries of each key space that `is_evictable`, which
-    /// the reserved one never is, all from one shard. With `expiring`, only keys that were given an
+    /// the reserved one never is, mostly from one shard. With `expiring`, only keys that were given an
     /// expiry count. `None` if there are none.
     ///
     /// # Errors
@@ -78,15 +94,18 @@ impl Access<'_> {
         self.release_kept();
         let (core, now_s) = (self.core, self.now_s);
         let (first, seed) = (fastrand::usize(..core.keyspace.shards().len()), fastrand::u64(..));
-        let mut missed = false;
+        let mut candidates = 0;
+        let mut best: Option<(u32, Victim)> = None;
         for number in (first..core.keyspace.shards().len()).chain(0..first) {
-            let mut best: Option<(u32, Victim)> = None;
-            let shard = self.wait_for(number as u16)?;
+            let shard = match self.wait_for(number as u16) {
+                Err(Contended) if best.is_some() => break,
+                locked => locked?,
+            };
             for (space, part) in (0..core.reserved_space()).zip(&shard.spaces) {
                 if expiring && part.ends.given == 0 || !is_evictable(space) {
                     continue;
                 }
-                missed |= part.index.len() > 0;
+                candidates += if expiring { part.ends.given } else { part.index.len() };
                 part.index.sample(seed, samples, expiring, |slot| {
                     // A damaged entry whose key is unknown cannot be deleted.
                     if shard.corrupt_values.get(slot.address()).is_some_and(|it| it.name.is_none())
@@ -101,11 +120,14 @@ impl Access<'_> {
                     }
                 });
             }
-            if let Some((_, victim)) = best {
-                return Ok(Some(victim));
+            if best.is_some() && candidates >= samples.min(MIN_CANDIDATES) as u64 {
+                break;
             }
         }
-        if missed { Err(Contended) } else { Ok(None) }
+        match best {
+            None if candidates > 0 => Err(Contended),
+            best => Ok(best.map(|(_, victim)| victim)),
+        }
     }
 
     /// The key of a victim; `None` if the entry has changed since.

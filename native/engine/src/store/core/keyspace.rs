@@ -7,7 +7,8 @@ use ferric_runtime::sync::RwLock;
 
 use super::spaces::KeySpaces;
 use crate::keyspace::live::DataSize;
-use crate::keyspace::shard::{Shard, View};
+use crate::keyspace::shard::{KeyQueue, Shard, View};
+use crate::keyspace::size_bound::SizeBound;
 use crate::keyspace::usage::Usage;
 use crate::store::options::Options;
 use crate::store::tally::Tallying;
@@ -19,6 +20,8 @@ pub(crate) struct Keyspace {
     /// Each shard's state for readers that do not lock it.
     views: Box<[Arc<View>]>,
     sizes: Box<[Arc<DataSize>]>,
+    size_bound: Arc<SizeBound>,
+    key_queue: Box<CachePadded<KeyQueue>>,
     spaces: KeySpaces,
     hash_seed: u64,
     /// See [`Options::route`].
@@ -34,7 +37,11 @@ impl Keyspace {
         mut shards: Vec<Shard>,
         spaces: KeySpaces,
     ) -> Keyspace {
+        let size_bound = Arc::default();
+        shards.iter_mut().for_each(|shard| shard.live.report_to(&size_bound));
         Keyspace {
+            size_bound,
+            key_queue: Box::default(),
             views: shards.iter_mut().map(Shard::publish).collect(),
             sizes: shards.iter().map(|shard| Arc::clone(shard.live.size())).collect(),
             shards: shards.into_iter().map(|shard| CachePadded::new(RwLock::new(shard))).collect(),
@@ -79,6 +86,15 @@ impl Keyspace {
     #[inline]
     pub(crate) fn usage(&self) -> &Usage {
         &self.usage
+    }
+
+    #[inline]
+    pub(crate) fn size_bound(&self) -> &SizeBound {
+        &self.size_bound
+    }
+
+    pub(crate) fn key_queue(&self) -> &KeyQueue {
+        &self.key_queue
     }
 
     pub(crate) fn tallying(&self) -> &Tallying {

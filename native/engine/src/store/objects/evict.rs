@@ -165,8 +165,8 @@ impl Core {
                 }
             }
             freed += chain.heap() as u64;
-            let mut end =
-                if shard.is_reserved() { Eviction::Stays } else { chain.end(save, false) };
+            let is_protected = shard.view.reservation.protects(chain.hash);
+            let mut end = if is_protected { Eviction::Stays } else { chain.end(save, false) };
             if end == Eviction::BaseRewrite {
                 written += chain.records.image_len;
                 // If the write fails, the chain stays but the object is still evicted, because
@@ -203,8 +203,8 @@ impl Core {
         let shard = &mut *self.keyspace.shards()[usize::from(value.shard)].write();
         let Some((space, handle)) = locate_chain(shard, value) else { return };
         let end = shard.spaces[space].chains.get(handle).map(|chain| chain.end(false, true));
-        let is_needed =
-            shard.is_reserved() || self.residency.pins().contains((value.space, value.hash));
+        let is_needed = shard.view.reservation.protects(value.hash)
+            || self.residency.pins().contains((value.space, value.hash));
         let discarded = match end {
             Some(Eviction::Plain) if !is_needed => Self::flatten(shard, space, handle),
             _ => None,
@@ -230,8 +230,9 @@ impl Core {
                 let range = from.handle..from.handle.saturating_add(CHAINS_PER_LOCK as u32);
                 from.handle = range.end;
                 let idle = |handle: u32| {
-                    let is_idle =
-                        |chain: &&Chain| chain.is_idle_and_small() && !shard.is_reserved();
+                    let is_idle = |chain: &&Chain| {
+                        chain.is_idle_and_small() && !shard.view.reservation.protects(chain.hash)
+                    };
                     let chain = chains.get(handle).filter(is_idle)?;
                     let (hash, stamp) = (chain.hash, chain.stamp());
                     let address = ChainLocation::Handle(handle).address();

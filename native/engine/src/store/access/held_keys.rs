@@ -1,0 +1,188 @@
+//! Transactions that hold their keys, and lock shards only for one command at a time.
+//!
+//! The keys of a job queue without a hash tag lie in most shards, so two queues' transactions would
+//! nearly always need a common one. Here a key is [held](crate::keyspace::shard::Shard::hold_key)
+//! from its first use until after the commit: two-phase locking by key.
+//!
+//! - **No deadlock.** The declared keys are taken together, while nothing is held. The wait for any
+//!   other key is short. After it, the transaction runs again with all shards locked.
+//! - **No starvation.** New transactions give way to the
+//!   [queue](crate::keyspace::shard::KeyQueue) of threads that have been waiting.
+//!
+//! One that needs many keys, or a whole shard, locks shards from then on, like any other.
+
+use std::time::Duration;
+
+use smallvec::SmallVec;
+
+use super::locks::{LockedShards, ascending};
+use super::transaction::Transaction;
+use super::{Access, Hint};
+use crate::format::error::Contended;
+use crate::keyspace::shard::Scope;
+use crate::store::core::Core;
+
+/// The most keys that a transaction holds one by one.
+pub const MAX_HELD_KEYS: usize = 64;
+/// The wait for an undeclared key, whose holder may be waiting for one of this transaction's.
+const UNDECLARED_KEY_TIMEOUT: Duration = Duration::from_micros(200);
+/// Objects that are changed in place are reverted after each command, and changed again by the
+/// next. After this many times, the transaction keeps its locks instead.
+const MAX_REVERTS: u32 = 3;
+
+/// The shards and hashes of keys.
+type Keys = SmallVec<[(u16, u32); 16]>;
+
+/// The keys that a transaction holds, until this is dropped.
+pub(super) struct HeldKeys<'e> {
+    core: &'e Core,
+    keys: Keys,
+    declared: usize,
+}
+
+impl HeldKeys<'_> {
+    fn add(&mut self, keys: &[(u16, u32)], shards: &mut LockedShards<'_>) {
+        for &(number, hash) in keys {
+            if !self.keys.contains(&(number, hash)) {
+                let place = shards.partition_point(|(locked, _)| *locked < number);
+                shards[place].1.hold_key(hash);
+                self.keys.push((number, hash));
+            }
+        }
+    }
+
+    pub(super) fn hashes(&self) -> SmallVec<[u32; 16]> {
+        hashes_of(&self.keys)
+    }
+}
+
+impl Drop for HeldKeys<'_> {
+    fn drop(&mut self) {
+        for &(number, hash) in &self.keys {
+            self.core.keyspace.views()[usize::from(number)].reservation.release_key(hash);
+        }
+    }
+}
+
+fn hashes_of(keys: &[(u16, u32)]) -> SmallVec<[u32; 16]> {
+    keys.iter().map(|(_, hash)| *hash).collect()
+}
+
+fn shards_of(keys: &[(u16, u32)]) -> SmallVec<[u16; 8]> {
+    ascending(keys.iter().map(|(number, _)| *number))
+}
+
+impl<'e> Access<'e> {
+    /// Like [`Access::begin`], but others may meanwhile use all keys except these, of which there
+    /// are at most [`MAX_HELD_KEYS`], and those that the transaction goes on to use.
+    ///
+    /// # Errors
+    /// One of the keys stayed in use past the timeout.
+    pub fn begin_with_keys(&mut self, names: &[&[u8]]) -> Result<(), Contended> {
+        debug_assert!(names.len() <= MAX_HELD_KEYS);
+        self.keep_locked(false);
+        let core = self.core;
+        let keys: Keys = names.iter().map(|name| (core.shard_of(name), core.hash(name))).collect();
+        let hashes = hashes_of(&keys);
+        // Transactions take turns if they share keys, not shards. Those that share most of their
+        // keys probably have the same lowest hash.
+        self.locking.add(hashes.iter().min().map(|hash| *hash as u16).as_slice());
+        if !core.keyspace.key_queue().give_way(&hashes, self.lock_timeout) {
+            return Err(Contended);
+        }
+        let mut held = Box::new(HeldKeys { core, keys: Keys::new(), declared: 0 });
+        held.add(&keys, &mut self.take_unreserved(&shards_of(&keys), Scope::Keys(&hashes))?);
+        held.declared = held.keys.len();
+        let mut transaction = Transaction::new(LockedShards::new(), self.blocking.then(Vec::new));
+        transaction.held = Some(held);
+        self.transaction = Some(Box::new(transaction));
+        Ok(())
+    }
+
+    /// Whether a transaction is open that holds keys instead of shards.
+    #[inline]
+    pub(super) fn holds_keys(&self) -> bool {
+        self.transaction.as_ref().is_some_and(|transaction| transaction.held.is_some())
+    }
+
+    fn open_transaction(&mut self) -> &mut Transaction<'e> {
+        self.transaction.as_mut().expect("only a transaction holds keys")
+    }
+
+    fn held_keys(&mut self) -> &mut HeldKeys<'e> {
+        self.open_transaction().held.as_mut().expect("checked by the caller")
+    }
+
+    /// [`Access::take_locks`] while keys are held.
+    #[inline(never)]
+    pub(super) fn lock_while_holding(
+        &mut self,
+        numbers: &[u16],
+        scope: Scope<'_>,
+    ) -> Result<LockedShards<'e>, Contended> {
+        if let (&[shard], Scope::Keys(&[hash])) = (numbers, scope) {
+            return self.hold_and_lock(&[Hint { space: 0, shard, hash }]);
+        }
+        self.keep_shards(&self.every_shard())?.lend(numbers, scope)
+    }
+
+    /// Holds these keys too, and locks their shards for one command.
+    #[inline(never)]
+    pub(super) fn hold_and_lock(&mut self, keys: &[Hint]) -> Result<LockedShards<'e>, Contended> {
+        let keys: Keys = keys.iter().map(|key| (key.shard, key.hash)).collect();
+        let numbers = shards_of(&keys);
+        let reverts = self.open_transaction().pauses;
+        let held = self.held_keys();
+        let new: Keys = keys.iter().copied().filter(|key| !held.keys.contains(key)).collect();
+        let count = held.keys.len() + new.len();
+        if count > MAX_HELD_KEYS || reverts >= MAX_REVERTS {
+            let kept =
+                if count == held.declared { shards_of(&held.keys) } else { self.every_shard() };
+            return self.keep_shards(&kept)?.lend(&numbers, Scope::Keys(&hashes_of(&keys)));
+        }
+        let mut shards = self.lock_or_restart(&numbers, Scope::NO_KEYS)?;
+        if new.is_empty() {
+            return Ok(shards);
+        }
+        let hashes = hashes_of(&new);
+        if self.core.keyspace.key_queue().names_any(&hashes) {
+            return Err(self.open_transaction().note_conflict());
+        }
+        if shards.iter().any(|(_, shard)| shard.has_reserved(Scope::Keys(&hashes))) {
+            shards.clear();
+            let lock_timeout = self.lock_timeout.replace(UNDECLARED_KEY_TIMEOUT);
+            let locked = self.lock_or_restart(&numbers, Scope::Keys(&hashes));
+            self.lock_timeout = lock_timeout;
+            shards = locked?;
+        }
+        self.held_keys().add(&new, &mut shards);
+        Ok(shards)
+    }
+
+    /// Locks the shards that the commit writes to.
+    #[inline(never)]
+    pub(super) fn lock_for_commit(&mut self) -> Result<(), Contended> {
+        let core = self.core;
+        let numbers = self.open_transaction().changed_shards(core);
+        let shards = self.lock_or_restart(&numbers, Scope::NO_KEYS)?;
+        self.open_transaction().take_back(shards);
+        Ok(())
+    }
+
+    /// Exchanges the held keys for the locks of these shards, which must include theirs.
+    fn keep_shards(&mut self, numbers: &[u16]) -> Result<&mut Transaction<'e>, Contended> {
+        let shards = self.lock_or_restart(numbers, Scope::NO_KEYS)?;
+        let transaction = self.open_transaction();
+        transaction.exchange_keys_for(shards);
+        Ok(transaction)
+    }
+
+    fn lock_or_restart(
+        &mut self,
+        numbers: &[u16],
+        scope: Scope<'_>,
+    ) -> Result<LockedShards<'e>, Contended> {
+        let shards = self.take_unreserved(numbers, scope);
+        shards.map_err(|Contended| self.open_transaction().note_conflict())
+    }
+}
