@@ -50,7 +50,7 @@ defmodule FerricStore.Store do
       Calls name the store in the same way, and only on its own node
     * `:durability` - `:quorum` (default) syncs each write before acknowledging it, and `:async`
       afterwards
-    * `:shards` - the number of index shards. Defaults to 0, which means one per CPU
+    * `:shards` - the number of index shards. Defaults to 0, which follows the number of threads
     * `:io` - `:auto` (default), `:uring` or `:posix`
     * `:segment_size` - the size of each log file in bytes. Defaults to 64 MiB
     * `:databases` - the number of databases. Defaults to 16. A store that has used more may not

@@ -337,10 +337,9 @@ fn disk(wanted: Atom) -> Result<Arc<dyn Io>, Refusal> {
     open_backend(backend).map_err(|error| (atoms::io(), error.to_string()))
 }
 
-/// 0 selects one shard per processor.
+/// 0 selects the number that suits the threads.
 pub(crate) fn shards(wanted: u16) -> u16 {
-    let processors = || std::thread::available_parallelism().map_or(1, usize::from);
-    if wanted > 0 { wanted } else { u16::try_from(processors()).unwrap_or(u16::MAX) }
+    ferric_server::machine::shards::shard_count(wanted)
 }
 
 fn refusal(error: OpenError) -> Refusal {

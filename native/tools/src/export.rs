@@ -179,7 +179,7 @@ fn export(options: &Options) -> Result<Summary, Error> {
             Part::Directory(dir) => {
                 let mut engine = EngineOptions::new(store_dir(&PosixIo, &dir), Arc::new(PosixIo));
                 // A server's default. With another number, the index is rebuilt from the hints.
-                engine.shards = std::thread::available_parallelism().map_or(1, |it| it.get() as _);
+                engine.shards = ferric_server::machine::shards::shard_count(0);
                 export_directory(engine, request, Box::new(sink.clone()))?
             }
         };

@@ -151,7 +151,9 @@ impl Server {
         if growth == 0 {
             return;
         }
-        if client.output_bytes() > self.output_limit_of(client).max_bytes() {
+        // The limits are behind a global lock, and mostly only the input has grown.
+        let output = client.output_bytes();
+        if output > 0 && output > self.output_limit_of(client).max_bytes() {
             client.overflow();
         }
         self.after_buffer_growth(growth, steady_ms());

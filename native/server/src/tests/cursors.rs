@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use ferric_engine::replica::Identity;
+use ferric_sharding::{Group, Map, ScanCursor};
 
 use crate::base::options::ServerOptions;
 use crate::testing::Fixture;
@@ -53,6 +54,25 @@ fn scan_is_complete_when_stores_with_different_shard_counts_take_turns() {
             }
         }
         assert_eq!(seen.len(), ELEMENTS, "seed {seed}");
+    }
+}
+
+#[test]
+fn cursors_over_groups_have_14_digits_with_the_default_shard_counts() {
+    for shards in [4, 8, 64].map(crate::base::machine::shards::default_shards) {
+        let mut store = replica(1, shards);
+        fill(&mut store, "MSET", "{} 1");
+        let mut map = Map::default();
+        map.offer(&Group::of_split(1, (0..8192).collect(), 1));
+        map.offer(&Group::of_split(1, (8192..16384).collect(), 2));
+        let first = ScanCursor::default().visit(&map).expect("the first group");
+        let second = first.after(0).visit(&map).expect("the second group");
+        let mut cursor = page(&mut store, "SCAN 0").0;
+        while cursor != 0 {
+            let packed = second.after(cursor).pack();
+            assert!(ScanCursor::spans_groups(packed) && packed < MAX_CURSOR, "{shards}: {packed}");
+            cursor = page(&mut store, &format!("SCAN {cursor} COUNT 20")).0;
+        }
     }
 }
 

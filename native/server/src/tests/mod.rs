@@ -3,7 +3,10 @@
 mod cache_databases;
 mod commands;
 mod cursors;
+mod global_locks;
+mod held_keys;
 mod older_store;
+mod queues;
 mod redis_versions;
 mod restarts;
 mod security;

@@ -6,12 +6,15 @@
 #![allow(dead_code, unused_imports)]
 
 mod base;
+#[path = "../../../server/src/node/forward/calls.rs"]
+mod calls;
 mod format;
 pub mod handover_models;
 pub mod index_models;
 mod keyspace;
 mod log;
 pub mod reservation_models;
+pub mod sharing_models;
 
 /// Explores every interleaving of `model` with at most `preemptions` preemptions.
 fn explore(preemptions: usize, model: impl Fn() + Sync + Send + 'static) {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use ferric_config::{Node, Settings};
 use ferric_server::config::startup::Effective;
+use ferric_server::machine::shards::default_shards;
 
 use super::finding::Finding;
 
@@ -13,12 +14,13 @@ use super::finding::Finding;
 const SLOW_ROUND_TRIP: Duration = Duration::from_millis(5);
 
 pub(super) fn examine(settings: &Settings, effective: Effective, cores: usize) -> Vec<Finding> {
-    let shards = settings.get("shard-count").integer().filter(|count| *count > 0).unwrap_or(cores);
+    let shards = settings.get("shard-count").integer().filter(|count| *count > 0);
+    let shards = shards.unwrap_or(default_shards(cores));
     let durability = settings.get("durability").text().unwrap_or_default();
     let mut findings = vec![
         Finding::new("shards", shards.to_string()).advise_if(
-            shards < cores,
-            "Writers contend for locks. FERRICSTORE_SHARD_COUNT=0 gives one shard per CPU.",
+            usize::from(shards) < cores && shards < default_shards(cores),
+            "Writers contend for locks. FERRICSTORE_SHARD_COUNT=0 gives enough shards.",
         ),
         Finding::new("durability", durability).advise_if(
             durability == "async",

@@ -3,3 +3,4 @@
 pub mod budget;
 mod control_groups;
 pub mod cores;
+pub mod shards;

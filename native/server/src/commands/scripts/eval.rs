@@ -1,13 +1,11 @@
 //! EVAL, EVALSHA, EVAL_RO, EVALSHA_RO.
 
-use std::sync::Arc;
-
 use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_lua::Digest;
 
 use crate::execution::scripts::run::run;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
-use crate::state::scripts::{Call, Code, Script};
+use crate::state::scripts::{Call, Code, ScriptRef};
 
 pub(crate) const HANDLERS: Handlers =
     &[("eval", eval), ("evalsha", evalsha), ("eval_ro", eval_ro), ("evalsha_ro", evalsha_ro)];
@@ -67,7 +65,7 @@ pub(super) fn learn(
     ctx: &mut Context<'_, '_>,
     source: &[u8],
     keep: bool,
-) -> Result<Arc<Script>, Fault> {
+) -> Result<ScriptRef, Fault> {
     ctx.bound(source.len(), MAX_QUICK_SCRIPT_BYTES)?;
     Ok(ctx.caller.server.node.scripts.learn(source, keep)?)
 }

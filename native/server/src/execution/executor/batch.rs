@@ -100,7 +100,7 @@ impl<'c> Batch<'c> {
     pub(super) fn new(
         server: &'c Server,
         session: &'c mut Session,
-        &Permit { routes, leads, ref groups, .. }: &'c Permit<'_>,
+        permit @ &Permit { routes, leads, .. }: &'c Permit<'_>,
         out: &mut Vec<u8>,
         long: bool,
         now_us: u64,
@@ -146,7 +146,7 @@ impl<'c> Batch<'c> {
             async_position: 0,
             routes,
             leads,
-            groups: groups.as_deref(),
+            groups: permit.groups(),
             target: None,
             needs_lease: !routes,
             unrepeatable: 0,

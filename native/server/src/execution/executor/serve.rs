@@ -44,11 +44,22 @@ impl Batch<'_> {
     /// for.
     fn notify(&mut self, client: Option<u64>) -> Ready {
         let changed = self.access.take_changed();
+        // Sending takes global locks, and every command comes here while any client is blocked.
+        if !self.events.is_empty()
+            || !changed.is_empty()
+                && (self.server.config().events().are_any() || self.server.tracking().is_wanted())
+        {
+            self.send_messages(client, &changed);
+        }
+        changed.into_iter().map(|changed| (changed.space, changed.key)).collect()
+    }
+
+    fn send_messages(&mut self, client: Option<u64>, changed: &[Changed]) {
         let limit = self.server.config().output_limits().pubsub();
         let hold = self.server.hold_until(self.access.depends_on());
         self.has_held_messages |= hold.is_some();
         let sending = Sending { limit, now_ms: steady_ms(), hold };
-        self.events.send(&changed, &mut |post| {
+        self.events.send(changed, &mut |post| {
             if client.is_some() || !self.server.groups().hides(post) {
                 self.server.pubsub().publish_after(post, hold, limit, || sending.now_ms);
             }
@@ -65,7 +76,6 @@ impl Batch<'_> {
         if self.events.take_rearranged() {
             self.server.tracking().invalidate_all(sending);
         }
-        changed.into_iter().map(|changed| (changed.space, changed.key)).collect()
     }
 
     fn serve_key(&mut self, db: u16, name: &[u8], ready: &mut Ready) {

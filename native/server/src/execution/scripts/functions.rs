@@ -20,7 +20,7 @@ pub(crate) fn libraries(ctx: &mut Context<'_, '_>) -> Result<Arc<Libraries>, Fau
     if let Some(libraries) = ctx.caller.session.changed_libraries() {
         return Ok(Arc::clone(libraries));
     }
-    let (libraries, position) = scripts.libraries.read().clone();
+    let (libraries, position) = scripts.libraries();
     ctx.access.depend_on_position(position);
     Ok(libraries)
 }

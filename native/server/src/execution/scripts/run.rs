@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use ferric_engine::MAX_HELD_KEYS;
 use ferric_engine::account::Refusable;
 use ferric_lua::{End, Failure, Run, Stop};
 use ferric_runtime::time;
@@ -14,6 +15,9 @@ use crate::state::scripts::limits::{CLIENT_THREAD_LIMITS, LONG_LIMITS, SCHEDULER
 use crate::state::scripts::pool::Worker;
 use crate::state::scripts::{Call, Code};
 use crate::state::transactions::Shards;
+
+/// A short script that needs more shards than this holds keys instead, which costs a little more.
+const MAX_LOCKED_SHARDS: usize = 2;
 
 /// The replies for a killed script. None of its writes take effect.
 const KILLED: Fault = Fault::Ended("ERR Script killed by user with SCRIPT KILL.");
@@ -44,10 +48,13 @@ pub(crate) fn run(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Outcome {
     if ctx.access.is_in_transaction() {
         return run_once(ctx, call)?;
     }
-    let (mut is_wide, mark) = (hints.wide.load(Relaxed), ctx.reply.len());
+    let mut locking = Locking::choose(ctx, call, hints.wide.load(Relaxed));
+    let mark = ctx.reply.len();
     loop {
         let before = ctx.caller.session.checkpoint();
-        let outcome = begin(ctx, call, is_wide).and_then(|()| finish(ctx, call));
+        let is_declared = matches!(locking, Locking::Declared(_));
+        let is_last = matches!(locking, Locking::Everything);
+        let outcome = locking.begin(ctx, call).and_then(|()| finish(ctx, call));
         match outcome {
             Ok(outcome) => {
                 ctx.caller.session.commit(&ctx.caller.server.node.scripts, ctx.access);
@@ -61,24 +68,57 @@ pub(crate) fn run(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Outcome {
                 ctx.caller.session.running.control = None;
                 // The script may have replied before its locks turned out to be too narrow.
                 ctx.reply.truncate(mark);
-                if !too_narrow || is_wide {
+                if !too_narrow || is_last {
                     return Err(fault);
                 }
-                is_wide = true;
+                locking = if is_declared {
+                    Locking::choose(ctx, call, true)
+                } else {
+                    Locking::Everything
+                };
                 hints.wide.fetch_or(!is_temporary, Relaxed);
             }
         }
     }
 }
 
-/// Locks the shards of the script's declared keys, or all shards if `wide`.
-fn begin(ctx: &mut Context<'_, '_>, call: &Call<'_>, wide: bool) -> Outcome {
-    if wide {
-        return Ok(ctx.access.begin(None)?);
+/// What a run of a script keeps other clients from.
+enum Locking {
+    /// The shards of its declared keys.
+    Declared(Shards),
+    /// Its declared keys, and each other key from its first use.
+    Keys,
+    /// All shards. Such a run never has to be repeated for a lock.
+    Everything,
+}
+
+impl Locking {
+    /// The cheapest that leaves most keys to others. `is_wide` if the script uses undeclared shards.
+    #[inline]
+    fn choose(ctx: &Context<'_, '_>, call: &Call<'_>, is_wide: bool) -> Locking {
+        let mut shards = Shards::of(ctx.shards);
+        if !is_wide {
+            shards.add_all(call.keys.iter().copied());
+        }
+        let needed = if is_wide { usize::from(ctx.shards) } else { shards.len() };
+        if needed > if ctx.long { 1 } else { MAX_LOCKED_SHARDS }
+            && call.keys.len() <= MAX_HELD_KEYS
+            // A follower applies frames by whole shards, so held keys would delay it for longer.
+            && !ctx.caller.server.engine().follows()
+        {
+            return Locking::Keys;
+        }
+        if is_wide { Locking::Everything } else { Locking::Declared(shards) }
     }
-    let mut shards = Shards::of(ctx.shards);
-    shards.add_all(call.keys.iter().copied());
-    shards.begin(ctx.access)
+
+    #[inline]
+    fn begin(self, ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Outcome {
+        match self {
+            Locking::Declared(shards) => shards.begin(ctx.access),
+            Locking::Keys => Ok(ctx.access.begin_with_keys(call.keys)?),
+            Locking::Everything => Ok(ctx.access.begin(None)?),
+        }
+    }
 }
 
 /// Runs the script to its end and commits its writes. Returns the script's outcome.
@@ -103,11 +143,10 @@ fn run_once(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault
 fn interpret(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault> {
     let (code, server, long) = (call.code, ctx.caller.server, ctx.long);
     let scripts = &server.node.scripts;
-    let mut worker = scripts.pool.take()?;
-    if !long && !code.is_ready_in(&worker) {
-        scripts.pool.put(worker);
+    let unprepared = &mut ctx.caller.session.unprepared_thread;
+    let Some(mut worker) = scripts.pool.take_for(code, long, unprepared)? else {
         return Err(Fault::Rerun(Rerun::Long));
-    }
+    };
     let chunk = match code {
         Code::Script(script) => worker.chunk(script)?,
         Code::Function(member) => worker.function(&member.library, &member.function().name)?,

@@ -1,13 +1,14 @@
 //! Decides whether a call may run data commands, and drains a leader without failing any.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use arc_swap::Guard;
 use ferric_engine::ExpiryHold;
 use ferric_runtime::{thread, time};
 
-use super::router::Router;
+use super::calls::Counted;
 use crate::base::clock::steady_ms;
 use crate::node::server::Server;
 use crate::node::session::Session;
@@ -25,17 +26,16 @@ pub(crate) struct Permit<'s> {
     /// Data commands may run here.
     pub leads: bool,
     /// Set if commands are routed. A split waits for the calls that have an earlier snapshot.
-    pub groups: Option<Arc<Routes>>,
+    /// Unlike a clone, the guard leaves the snapshot's count alone until that is replaced.
+    groups: Option<Guard<Arc<Routes>>>,
     /// Counts the call, so that a drain waits for it.
-    counted: Option<&'s Router>,
+    _counted: Option<Counted<'s>>,
 }
 
-impl Drop for Permit<'_> {
+impl Permit<'_> {
     #[inline]
-    fn drop(&mut self) {
-        if let Some(router) = self.counted {
-            router.running.fetch_sub(1, SeqCst);
-        }
+    pub(crate) fn groups(&self) -> Option<&Routes> {
+        self.groups.as_deref().map(Arc::as_ref)
     }
 }
 
@@ -57,7 +57,7 @@ impl Drop for Drain<'_> {
         if self.server.serves() {
             self.server.opening().is_drained.store(false, Relaxed);
         }
-        self.server.node.router.drains.fetch_sub(1, SeqCst);
+        self.server.node.router.calls.end_drain();
         self.server.node.mesh.wake_inbound();
         self.server.review_leader(steady_ms());
     }
@@ -67,23 +67,18 @@ impl Server {
     #[inline]
     pub(crate) fn permit_call(&self, session: &Session) -> Permit<'_> {
         if !self.forwards() && !session.forward.is_remote {
-            return Permit { routes: false, leads: true, groups: None, counted: None };
+            return Permit { routes: false, leads: true, groups: None, _counted: None };
         }
-        // Count before checking, so that a drain either sees this call or is seen by it.
-        self.node.router.running.fetch_add(1, SeqCst);
-        let mut permit =
-            Permit { routes: true, leads: true, groups: None, counted: Some(&self.node.router) };
-        if !self.leads() || session.forward.is_recalled {
-            permit = Permit { routes: true, leads: false, groups: None, counted: None };
-        }
+        let counted = self.node.router.calls.begin();
+        let counted = counted.filter(|_| self.serves() && !session.forward.is_recalled);
         // After the check, because a new leader loads its record before it leads.
-        permit.groups = Some(self.groups().routes.load_full());
-        permit
+        let groups = Some(self.groups().routes.load());
+        Permit { routes: true, leads: counted.is_some(), groups, _counted: counted }
     }
 
     /// Whether this node takes data commands.
     pub(crate) fn leads(&self) -> bool {
-        self.node.router.drains.load(SeqCst) == 0 && self.serves()
+        !self.node.router.calls.is_draining() && self.serves()
     }
 
     pub(crate) fn role(&self) -> Role {
@@ -104,7 +99,7 @@ impl Server {
     /// # Errors
     /// See [`Busy`]. The node then continues as before.
     pub fn drain(&self, timeout: Duration) -> Result<Drain<'_>, Busy> {
-        self.node.router.drains.fetch_add(1, SeqCst);
+        self.node.router.calls.begin_drain();
         let mut drain = Drain { server: self, expiry: None };
         if !self.forwards() || !self.serves() {
             return Ok(drain);
@@ -117,7 +112,7 @@ impl Server {
             }
             is_done()
         };
-        if !wait_until(&|| self.node.router.running.load(SeqCst) == 0) {
+        if !wait_until(&|| self.node.router.calls.have_ended()) {
             return Err(Busy);
         }
         let engine = self.engine();

@@ -13,6 +13,7 @@
 //! declined it or it changes nothing, so a write runs at most once. With several groups, a round can
 //! be [scattered](scatter) over their leaders.
 
+mod calls;
 pub(crate) mod drain;
 mod introduction;
 pub(crate) mod listeners;

@@ -57,7 +57,7 @@ impl Server {
             end_moved_subscriptions(self, session);
         }
         if let Some(waiter) = session.resuming()
-            && !session.may_resume(permit.leads, permit.groups.as_deref(), &waiter)
+            && !session.may_resume(permit.leads, permit.groups(), &waiter)
         {
             let mut command = Vec::new();
             encode(&mut command, &waiter.command.args());

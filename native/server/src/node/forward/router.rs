@@ -4,13 +4,14 @@
 //! repaired or replaced.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use ferric_runtime::random::HashMap;
 use ferric_runtime::sync::Mutex;
 
+use super::calls::Calls;
 use super::listeners::{disconnect_for_group, disconnect_listeners, review_shard_channels};
 use super::slot::Slot;
 use super::targets::{Demand, Targets};
@@ -93,9 +94,7 @@ pub(crate) struct Router {
     /// With several groups: the links to their leaders, and to this node itself.
     pub(super) foreign: ArcSwap<Targets>,
     pub(super) own_link: ArcSwapOption<Link>,
-    /// Calls of the executor that may run data commands, and drains that wait for them.
-    pub(super) running: AtomicUsize,
-    pub(super) drains: AtomicUsize,
+    pub(super) calls: Calls,
     pub(super) state: Mutex<State>,
 }
 

@@ -109,6 +109,8 @@ pub struct Session {
     pub(crate) output_source: Option<OutputSource>,
     /// The client asked for the script debugger, so its scripts must not take effect.
     pub(crate) debugs_scripts: bool,
+    /// The thread whose interpreter lacked the code of the script that is being run again.
+    pub(crate) unprepared_thread: Option<usize>,
     pub(crate) service: Service,
     /// The group that FERRICSTORE.GROUP USE has chosen.
     pub(crate) group: Option<ferric_sharding::GroupId>,
@@ -173,6 +175,7 @@ impl Session {
             source: None,
             handlers: None,
             debugs_scripts: false,
+            unprepared_thread: None,
             service: Default::default(),
             group: None,
             exporting: Default::default(),

@@ -25,6 +25,9 @@ use ferric_values::Kind;
 
 use crate::base::clock::{steady_ms, wall_clock_us};
 use crate::base::job::Waker;
+use crate::base::key_table::KeyTable;
+use crate::base::sparse::Sparse;
+use crate::base::striped::Striped;
 use crate::state::clients::Client;
 use crate::state::transactions::Queued;
 
@@ -200,7 +203,11 @@ impl State {
 /// The clients blocked on one key, ordered by ticket.
 type Queue = BTreeMap<Ticket, Arc<Waiter>>;
 
+/// Blocked clients by their IDs.
+type Waiters = Mutex<HashMap<u64, Arc<Waiter>>>;
+
 /// Counts for INFO.
+#[derive(Default)]
 pub(crate) struct Statistics {
     /// The keys that clients wait for, and those of them on which a consumer waits.
     pub(crate) keys: usize,
@@ -216,15 +223,11 @@ pub(crate) struct Blocked {
     active: AtomicUsize,
     /// The time of the latest ticket. Monotonic even if the wall clock steps back.
     latest_us: AtomicU64,
-    registered: Mutex<Registered>,
-}
-
-#[derive(Default)]
-struct Registered {
-    by_key: HashMap<u16, HashMap<Box<[u8]>, Queue>>,
-    by_client: HashMap<u64, Arc<Waiter>>,
+    by_key: KeyTable<Queue>,
+    /// A client's stripe stays locked while its keys are added or removed.
+    by_client: Box<Striped<Waiters>>,
     /// Keys that a database flush or swap has added or removed, and that have not been handled yet.
-    changed: Vec<(u16, Box<[u8]>)>,
+    changed: Sparse<Vec<(u16, Box<[u8]>)>>,
 }
 
 impl Blocked {
@@ -234,53 +237,45 @@ impl Blocked {
     }
 
     pub(crate) fn statistics(&self) -> Statistics {
-        let registered = self.registered.lock();
-        let queues = || registered.by_key.values().flat_map(HashMap::values);
-        Statistics {
-            keys: queues().count(),
-            keys_of_groups: queues().filter(|queue| queue.values().any(|it| it.of_group)).count(),
-            with_timeout: registered
-                .by_client
-                .values()
-                .filter(|it| it.deadline_ms.is_some())
-                .count(),
+        let mut counts = Statistics::default();
+        if self.len() == 0 {
+            return counts;
         }
+        self.by_key.for_each(|_, _, queue| {
+            counts.keys += 1;
+            counts.keys_of_groups += usize::from(queue.values().any(|it| it.of_group));
+        });
+        for waiters in self.by_client.all().map(Mutex::lock) {
+            counts.with_timeout += waiters.values().filter(|it| it.deadline_ms.is_some()).count();
+        }
+        counts
     }
 
     /// Whether a client waits for this key.
     #[inline]
     pub(crate) fn waits_for(&self, db: u16, key: &[u8]) -> bool {
-        self.len() > 0
-            && self.registered.lock().by_key.get(&db).is_some_and(|keys| keys.contains_key(key))
+        self.len() > 0 && self.by_key.get(db, key, |_| ()).is_some()
     }
 
     /// Records that databases were swapped or flushed; see `ferric_engine::Observer`.
     pub(crate) fn rearranged(&self, after: &[Option<u16>], has_key: &dyn Fn(u16, &[u8]) -> bool) {
-        let mut registered = self.registered.lock();
-        let Registered { by_key, changed, .. } = &mut *registered;
-        for (db, keys) in by_key {
-            let now = after.get(usize::from(*db)).copied().flatten();
-            if now == Some(*db) {
-                continue;
-            }
-            // Removed keys matter too, for clients blocked on a consumer group.
-            let changes =
-                |key: &[u8]| has_key(*db, key) || now.is_some_and(|now| has_key(now, key));
-            changed.extend(keys.keys().filter(|key| changes(key)).map(|key| (*db, key.clone())));
-        }
+        // Removed keys matter too, for clients blocked on a consumer group.
+        self.by_key.for_each_rearranged(after, has_key, |db, key, _| {
+            self.changed.change(|changed| changed.push((db, key.into())));
+        });
     }
 
     /// Takes the keys that database flushes and swaps have added or removed since the last call.
     pub(crate) fn take_changed(&self) -> Vec<(u16, Box<[u8]>)> {
-        std::mem::take(&mut self.registered.lock().changed)
+        if self.changed.is_empty() { Vec::new() } else { self.changed.change(std::mem::take) }
     }
 
     /// The first client after `ticket` that waits for a key.
     pub(crate) fn next(&self, db: u16, key: &[u8], ticket: Option<Ticket>) -> Option<Arc<Waiter>> {
-        let registered = self.registered.lock();
-        let queue = registered.by_key.get(&db)?.get(key)?;
         let from = ticket.map_or(Bound::Unbounded, Bound::Excluded);
-        queue.range((from, Bound::Unbounded)).next().map(|(_, waiter)| Arc::clone(waiter))
+        self.by_key.get(db, key, |queue| {
+            queue.range((from, Bound::Unbounded)).next().map(|(_, waiter)| Arc::clone(waiter))
+        })?
     }
 
     /// Blocks a client. Also returns the milliseconds after which its process has to wake up.
@@ -329,12 +324,12 @@ impl Blocked {
     }
 
     fn add(&self, waiter: &Arc<Waiter>) {
-        let mut registered = self.registered.lock();
-        registered.by_client.insert(waiter.client.id, Arc::clone(waiter));
-        let keys = registered.by_key.entry(waiter.db).or_default();
+        let mut waiters = self.by_client.of(waiter.client.id as usize).lock();
+        waiters.insert(waiter.client.id, Arc::clone(waiter));
         for key in &waiter.keys {
-            let queue = keys.entry(key.clone()).or_default();
-            queue.insert(waiter.ticket, Arc::clone(waiter));
+            self.by_key.add(waiter.db, key, |queue| {
+                queue.insert(waiter.ticket, Arc::clone(waiter));
+            });
         }
         self.active.fetch_add(1, Ordering::AcqRel);
         waiter.client.set_blocked(true);
@@ -342,17 +337,15 @@ impl Blocked {
 
     /// Unregisters a blocked client.
     pub(crate) fn remove(&self, waiter: &Waiter) {
-        let mut registered = self.registered.lock();
-        if registered.by_client.remove(&waiter.client.id).is_none() {
+        let mut waiters = self.by_client.of(waiter.client.id as usize).lock();
+        if waiters.remove(&waiter.client.id).is_none() {
             return;
         }
-        let Some(keys) = registered.by_key.get_mut(&waiter.db) else { return };
         for key in &waiter.keys {
-            let Some(queue) = keys.get_mut(key) else { continue };
-            queue.remove(&waiter.ticket);
-            if queue.is_empty() {
-                keys.remove(key);
-            }
+            self.by_key.retain(waiter.db, key, |queue| {
+                queue.remove(&waiter.ticket);
+                !queue.is_empty()
+            });
         }
         self.active.fetch_sub(1, Ordering::AcqRel);
         waiter.client.set_blocked(false);
@@ -381,13 +374,14 @@ impl Blocked {
 
     /// Makes all blocked clients rerun their commands, because the leader may have changed.
     pub(crate) fn wake_all(&self) {
-        let waiters: Vec<_> = self.registered.lock().by_client.values().cloned().collect();
+        let mut waiters = Vec::new();
+        self.by_client.all().for_each(|some| waiters.extend(some.lock().values().cloned()));
         waiters.iter().for_each(|waiter| waiter.end(WakeReason::Again));
     }
 
     /// Unblocks a client. Returns false if it is not blocked.
     pub(crate) fn end(&self, client: u64, how: WakeReason) -> bool {
-        let waiter = self.registered.lock().by_client.get(&client).cloned();
+        let waiter = self.by_client.of(client as usize).lock().get(&client).cloned();
         let Some(waiter) = waiter else { return false };
         waiter.end(how);
         true

@@ -2,10 +2,12 @@
 //! size.
 
 use std::collections::VecDeque;
+use std::hash::BuildHasher;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwapOption, Guard};
 use ferric_lua::{Digest, DigestBuildHasher};
 use ferric_runtime::random::HashMap;
 
@@ -19,15 +21,15 @@ const MAX_EVALUATED: usize = 500;
 #[derive(Default)]
 pub(super) struct ScriptCache {
     scripts: HashMap<Digest, Arc<Script>, DigestBuildHasher>,
-    /// The eviction queue: scripts from EVAL, each with its last use at the time it was queued. It
-    /// includes those that SCRIPT LOAD has pinned since.
-    evaluated: VecDeque<(Arc<Script>, u64)>,
+    /// The eviction queue: scripts from EVAL. It includes those that SCRIPT LOAD has pinned since.
+    evaluated: VecDeque<Arc<Script>>,
     /// The number of queued scripts that SCRIPT LOAD has not pinned.
     unloaded: usize,
     /// Memory of all scripts, in bytes.
     bytes: usize,
     /// The number of scripts that have been evicted.
     pub(super) evicted: u64,
+    pub(super) published: Arc<Published>,
 }
 
 impl ScriptCache {
@@ -61,9 +63,18 @@ impl ScriptCache {
         let script = Arc::new(script);
         self.bytes += script.bytes();
         self.unloaded += 1;
-        self.evaluated.push_back((Arc::clone(&script), script.used.load(Relaxed)));
+        self.evaluated.push_back(Arc::clone(&script));
         self.scripts.insert(script.digest, Arc::clone(&script));
         Ok(script)
+    }
+
+    /// Removes all scripts, and returns them to be freed outside the lock.
+    pub(super) fn clear(&mut self) -> ScriptCache {
+        self.scripts.keys().for_each(|digest| self.published.remove(digest));
+        let old = std::mem::take(self);
+        self.evicted = old.evicted;
+        self.published = Arc::clone(&old.published);
+        old
     }
 
     /// Pins a script until the cache is flushed.
@@ -83,16 +94,16 @@ impl ScriptCache {
     /// Evicts the first script that is neither pinned nor used since it was queued. Used scripts go
     /// to the back of the queue.
     fn evict_one(&mut self) {
-        while let Some((script, seen)) = self.evaluated.pop_front() {
-            let used = script.used.load(Relaxed);
+        while let Some(script) = self.evaluated.pop_front() {
             if script.loaded.load(Relaxed) {
                 continue;
             }
-            if used != seen {
-                self.evaluated.push_back((script, used));
+            if script.used.swap(false, Relaxed) {
+                self.evaluated.push_back(script);
                 continue;
             }
             self.scripts.remove(&script.digest);
+            self.published.remove(&script.digest);
             script.forgotten.store(true, Relaxed);
             self.bytes -= script.bytes();
             self.unloaded -= 1;
@@ -105,6 +116,64 @@ impl ScriptCache {
 impl Drop for ScriptCache {
     fn drop(&mut self) {
         self.scripts.values().for_each(|script| script.forgotten.store(true, Relaxed));
+    }
+}
+
+/// A reference to a script that usually leaves its count alone, which all threads would write.
+pub(crate) struct ScriptRef(Guard<Option<Arc<Script>>>);
+
+impl ScriptRef {
+    fn load_if(slot: &ArcSwapOption<Script>, is_it: impl Fn(&Script) -> bool) -> Option<ScriptRef> {
+        Some(slot.load()).filter(|found| found.as_deref().is_some_and(is_it)).map(ScriptRef)
+    }
+}
+
+impl From<Arc<Script>> for ScriptRef {
+    fn from(script: Arc<Script>) -> ScriptRef {
+        ScriptRef(Guard::from_inner(Some(script)))
+    }
+}
+
+impl Deref for ScriptRef {
+    type Target = Arc<Script>;
+
+    fn deref(&self) -> &Arc<Script> {
+        self.0.as_ref().expect("checked when it was made")
+    }
+}
+
+/// Cached scripts that are found by digest without the cache's lock. They are added under its read
+/// lock and removed under its write lock, so none outlives its entry there.
+#[derive(Default)]
+pub(super) struct Published([[Slots; 16]; 16]);
+
+type Slots = [ArcSwapOption<Script>; 4];
+
+impl Published {
+    fn slots(&self, digest: &Digest) -> &Slots {
+        let all = self.0.as_flattened();
+        &all[DigestBuildHasher::default().hash_one(digest) as usize % all.len()]
+    }
+
+    pub(super) fn find(&self, digest: &Digest) -> Option<ScriptRef> {
+        self.slots(digest)
+            .iter()
+            .find_map(|slot| ScriptRef::load_if(slot, |it| it.digest == *digest))
+    }
+
+    /// Does nothing if its slots are taken: replacing a script costs more than the lock.
+    pub(super) fn add(&self, script: &Arc<Script>) {
+        if let Some(free) = self.slots(&script.digest).iter().find(|slot| slot.load().is_none()) {
+            free.store(Some(Arc::clone(script)));
+        }
+    }
+
+    fn remove(&self, digest: &Digest) {
+        for slot in self.slots(digest) {
+            if ScriptRef::load_if(slot, |it| it.digest == *digest).is_some() {
+                slot.store(None);
+            }
+        }
     }
 }
 
@@ -126,9 +195,10 @@ impl Recent {
     }
 
     /// The script with this text, if it is recent and still cached.
-    pub(super) fn find(&self, source: &[u8]) -> Option<Arc<Script>> {
-        let found = self.slot(source).load_full()?;
-        (*found.source == *source && !found.forgotten.load(Relaxed)).then_some(found)
+    pub(super) fn find(&self, source: &[u8]) -> Option<ScriptRef> {
+        ScriptRef::load_if(self.slot(source), |it| {
+            *it.source == *source && !it.forgotten.load(Relaxed)
+        })
     }
 
     pub(super) fn add(&self, script: &Arc<Script>) {
@@ -148,7 +218,6 @@ mod tests {
     fn add(known: &mut ScriptCache, number: u64) -> Arc<Script> {
         let text = format!("return {number}");
         let script = Script::new(text.as_bytes(), Digest::of(text.as_bytes())).expect("a script");
-        script.used.store(number, Relaxed);
         known.add(script).expect("there is room")
     }
 
@@ -160,7 +229,7 @@ mod tests {
         known.keep(&loaded);
         for number in 2..count * 3 {
             add(&mut known, number);
-            used.used.store(number, Relaxed);
+            used.note_use();
         }
         assert_eq!(known.statistics().0, MAX_EVALUATED + 1);
         assert!([&used, &loaded].iter().all(|script| known.get(&script.digest).is_some()));
@@ -192,6 +261,20 @@ mod tests {
         assert!(recent.find(b"return 8").is_none());
         drop(known);
         assert!(recent.find(b"return 7").is_none());
+    }
+
+    #[test]
+    fn a_published_script_is_found_until_it_is_evicted_or_flushed() {
+        let mut known = ScriptCache::default();
+        let published = Arc::clone(&known.published);
+        let scripts = [0, 1].map(|number| add(&mut known, number));
+        let found = || scripts.each_ref().map(|it| published.find(&it.digest).is_some());
+        scripts.iter().for_each(|script| published.add(script));
+        assert_eq!(found(), [true, true]);
+        (2..=MAX_EVALUATED as u64).for_each(|number| drop(add(&mut known, number)));
+        assert_eq!(found(), [false, true]);
+        known.clear();
+        assert_eq!(found(), [false, false]);
     }
 
     #[test]

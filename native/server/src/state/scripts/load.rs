@@ -15,13 +15,17 @@ use super::{Scripts, shebang, stored};
 impl Scripts {
     /// Replaces the libraries. Replies that depend on them also depend on this position of the log.
     pub(crate) fn install(&self, libraries: Arc<Libraries>, position: Lsn) {
-        let old = std::mem::replace(&mut *self.libraries.write(), (libraries, position));
+        let mut current = self.libraries.write();
+        self.published_libraries.store(None);
+        let old = std::mem::replace(&mut *current, (libraries, position));
+        drop(current);
         drop(old);
     }
 
     /// Applies a change for all clients. Calls in progress continue with the old libraries.
     pub(crate) fn apply(&self, change: LibraryChange<'_>, position: Lsn) {
         let mut libraries = self.libraries.write();
+        self.published_libraries.store(None);
         Arc::make_mut(&mut libraries.0).apply(change);
         libraries.1 = position;
     }

@@ -17,10 +17,11 @@ mod source;
 pub(crate) mod stored;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
 use ferric_commands::Args;
 use ferric_commands::table::CommandEntry;
 use ferric_engine::Lsn;
@@ -28,11 +29,12 @@ use ferric_lua::Digest;
 use ferric_runtime::sync::RwLock;
 
 use crate::state::forward::mesh::Mesh;
-use known::{Recent, ScriptCache};
+use known::{Published, Recent, ScriptCache};
 use pool::Pool;
 use running::Running;
 
 pub(crate) use call::{Call, Code};
+pub(crate) use known::ScriptRef;
 pub(crate) use libraries::{Function, Libraries, LibraryChange};
 pub(crate) use running::{Kill, Kind, RunningFunction};
 pub(crate) use source::Script;
@@ -44,10 +46,11 @@ const MAX_BYTES: usize = 256 << 20;
 pub(crate) struct Scripts {
     known: RwLock<ScriptCache>,
     recent: Recent,
-    /// Counts uses of scripts.
-    uses: AtomicU64,
+    published: Arc<Published>,
     /// The function libraries, and the log position that their readers depend on.
-    pub(crate) libraries: RwLock<(Arc<Libraries>, Lsn)>,
+    libraries: RwLock<(Arc<Libraries>, Lsn)>,
+    /// A copy that is read without that lock: set under the read lock, cleared under the write lock.
+    published_libraries: ArcSwapOption<(Arc<Libraries>, Lsn)>,
     pub(crate) pool: Pool,
     pub(crate) running: Running,
     /// Whether scripts may call DEBUG, for tests of the replies that scripts receive.
@@ -58,10 +61,12 @@ pub(crate) struct Scripts {
 
 impl Scripts {
     pub(crate) fn new(enabled: bool, mesh: &Arc<Mesh>) -> Scripts {
+        let known = ScriptCache::default();
         Scripts {
-            known: RwLock::default(),
+            published: Arc::clone(&known.published),
+            known: RwLock::new(known),
             recent: Recent::new(),
-            uses: AtomicU64::default(),
+            published_libraries: ArcSwapOption::empty(),
             libraries: RwLock::default(),
             pool: Pool::new(enabled),
             running: Running::default(),
@@ -75,9 +80,14 @@ impl Scripts {
     }
 
     /// The script with this digest.
-    pub(crate) fn find(&self, digest: &Digest) -> Option<Arc<Script>> {
-        let script = Arc::clone(self.known.read().get(digest)?);
-        script.used.store(self.uses.fetch_add(1, Relaxed), Relaxed);
+    pub(crate) fn find(&self, digest: &Digest) -> Option<ScriptRef> {
+        let script = self.published.find(digest).or_else(|| {
+            let known = self.known.read();
+            let script = known.get(digest)?;
+            self.published.add(script);
+            Some(Arc::clone(script).into())
+        })?;
+        script.note_use();
         Some(script)
     }
 
@@ -97,7 +107,7 @@ impl Scripts {
             "evalsha" => {
                 Digest::parse(args[1]).and_then(|digest| self.find(&digest)).map(|it| it.flags)
             }
-            "fcall" => self.libraries.read().0.function(args[1]).map(|it| it.function().flags),
+            "fcall" => self.libraries().0.function(args[1]).map(|it| it.function().flags),
             _ => None,
         }
     }
@@ -106,9 +116,9 @@ impl Scripts {
     ///
     /// # Errors
     /// The error line: the script does not compile, or the cache is full.
-    pub(crate) fn learn(&self, source: &[u8], keep: bool) -> Result<Arc<Script>, Vec<u8>> {
+    pub(crate) fn learn(&self, source: &[u8], keep: bool) -> Result<ScriptRef, Vec<u8>> {
         if let Some(script) = self.recent.find(source).filter(|_| !keep) {
-            script.used.store(self.uses.fetch_add(1, Relaxed), Relaxed);
+            script.note_use();
             return Ok(script);
         }
         let digest = Digest::of(source);
@@ -116,7 +126,7 @@ impl Scripts {
         let is_new = known.as_ref().is_none_or(|script| keep && !script.loaded.load(Relaxed));
         let script = match known {
             Some(script) => script,
-            None => self.add(Script::new(source, digest)?)?,
+            None => self.add(Script::new(source, digest)?)?.into(),
         };
         if !keep {
             self.recent.add(&script);
@@ -139,6 +149,15 @@ impl Scripts {
         }
     }
 
+    /// The function libraries, and the log position that their readers depend on.
+    pub(crate) fn libraries(&self) -> (Arc<Libraries>, Lsn) {
+        self.published_libraries.load().as_deref().cloned().unwrap_or_else(|| {
+            let libraries = self.libraries.read();
+            self.published_libraries.store(Some(Arc::new(libraries.clone())));
+            libraries.clone()
+        })
+    }
+
     /// The function libraries, for a caller that sends no reply that depends on them.
     pub(crate) fn current_libraries(&self) -> Arc<Libraries> {
         Arc::clone(&self.libraries.read().0)
@@ -159,7 +178,6 @@ impl Scripts {
         let compiled = worker.chunk(&script).map(|_| ());
         self.pool.put(worker);
         compiled?;
-        script.used.store(self.uses.fetch_add(1, Relaxed), Relaxed);
         self.known.write().add(script)
     }
 
@@ -176,10 +194,7 @@ impl Scripts {
 
     /// Clears the script cache on this node only.
     pub(crate) fn flush_here(&self) {
-        let mut known = self.known.write();
-        let old = std::mem::take(&mut *known);
-        known.evicted = old.evicted;
-        drop(known);
+        let old = self.known.write().clear();
         drop(old);
         self.pool.flush();
     }

@@ -1,4 +1,7 @@
 //! The pool of idle Lua interpreters.
+//!
+//! A thread that runs short scripts keeps one for itself. Long scripts borrow the spare ones, and
+//! also compile for a thread's own interpreter what that thread has no time for.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -8,14 +11,17 @@ use ferric_resp::{Encoder, Protocol};
 use ferric_runtime::random::HashMap;
 use ferric_runtime::sync::Mutex;
 
-use super::Script;
 use super::libraries::Library;
 use super::limits::LONG_LIMITS;
+use super::{Code, Script};
 use crate::base::errors::OwnError;
 use crate::base::options::REDIS_VERSION;
+use crate::base::striped::{Striped, thread_number};
 
-/// Maximum number of idle interpreters.
-const MAX_IDLE: usize = 16;
+/// Maximum memory of a thread's own interpreter. A larger one becomes a spare one.
+const MAX_OWN_BYTES: usize = 4 << 20;
+/// Maximum memory of all spare interpreters.
+const MAX_SPARE_BYTES: usize = 32 << 20;
 /// An interpreter that has compiled more scripts and libraries than this is not reused.
 const MAX_CHUNKS: usize = 2_000;
 /// Maximum memory of an idle interpreter, in bytes.
@@ -31,6 +37,8 @@ pub(crate) struct Worker {
     libraries: HashMap<u64, HashMap<String, Chunk>>,
     /// The pool's generation when the interpreter was created.
     generation: u64,
+    /// The number of the thread to which it returns.
+    owner: Option<usize>,
 }
 
 impl Worker {
@@ -96,15 +104,22 @@ pub(crate) struct Pool {
     /// Whether scripts may be run at all.
     enabled: bool,
     /// Boxed, because they are moved twice for each script.
+    own: Box<Striped<Mutex<Option<Box<Worker>>>>>,
     #[expect(clippy::vec_box)]
-    idle: Mutex<Vec<Box<Worker>>>,
+    spare: Mutex<Vec<Box<Worker>>>,
     /// Incremented by SCRIPT FLUSH. An interpreter of an earlier generation is not reused.
     generation: AtomicU64,
 }
 
 impl Pool {
     pub(super) fn new(enabled: bool) -> Pool {
-        Pool { enabled, idle: Mutex::default(), generation: AtomicU64::default() }
+        Pool {
+            enabled,
+            own: Box::default(),
+            spare: Mutex::default(),
+
+            generation: AtomicU64::default(),
+        }
     }
 
     /// # Errors
@@ -122,7 +137,8 @@ impl Pool {
     /// The error line: scripts are turned off.
     pub(crate) fn take(&self) -> Result<Box<Worker>, Vec<u8>> {
         self.check_enabled()?;
-        if let Some(worker) = self.idle.lock().pop() {
+        let own = self.own.own().lock().take();
+        if let Some(worker) = own.or_else(|| self.spare.lock().pop()) {
             return Ok(worker);
         }
         let generation = self.generation.load(Relaxed);
@@ -133,7 +149,37 @@ impl Pool {
             replies: [Encoder::new(Protocol::Resp2), Encoder::new(Protocol::Resp2)],
             libraries: HashMap::default(),
             generation,
+            owner: None,
         }))
+    }
+
+    /// [`Pool::take`] for a run of `code`. `None` if that has to be prepared in a `long` run first.
+    /// The client keeps `unprepared` until then: the thread whose interpreter needs the code.
+    ///
+    /// # Errors
+    /// The error line: scripts are turned off.
+    pub(crate) fn take_for(
+        &self,
+        code: Code<'_>,
+        long: bool,
+        unprepared: &mut Option<usize>,
+    ) -> Result<Option<Box<Worker>>, Vec<u8>> {
+        if long {
+            let worker = unprepared.take().and_then(|thread| self.own.of(thread).lock().take());
+            return worker.map_or_else(|| self.take(), Ok).map(Some);
+        }
+        // A worker thread also tries a short run first, which its own interpreter might manage.
+        if unprepared.is_some() {
+            return Ok(None);
+        }
+        let mut worker = self.take()?;
+        worker.owner.get_or_insert_with(thread_number);
+        if code.is_ready_in(&worker) {
+            return Ok(Some(worker));
+        }
+        *unprepared = worker.owner;
+        self.put(worker);
+        Ok(None)
     }
 
     /// Returns an interpreter to the pool.
@@ -142,28 +188,43 @@ impl Pool {
         const KEPT_REPLY_BYTES: usize = 16 << 10;
         worker.replies.iter_mut().for_each(|reply| reply.clear_to(KEPT_REPLY_BYTES));
         let chunks = worker.chunks.len() + worker.libraries.len();
-        let is_reusable = chunks <= MAX_CHUNKS && worker.interpreter.memory() <= MAX_MEMORY;
-        let mut idle = self.idle.lock();
-        if is_reusable
-            && idle.len() < MAX_IDLE
-            && worker.generation == self.generation.load(Relaxed)
-        {
-            idle.push(worker);
+        let bytes = worker.interpreter.memory();
+        if chunks > MAX_CHUNKS || bytes > MAX_MEMORY {
             return;
         }
-        // Free the interpreter outside the lock.
-        drop(idle);
+        // Checked under a lock that a flush takes afterwards. Interpreters are freed outside it.
+        let is_current = |worker: &Worker| worker.generation == self.generation.load(Relaxed);
+        if let Some(owner) = worker.owner.filter(|_| bytes <= MAX_OWN_BYTES) {
+            let mut own = self.own.of(owner).lock();
+            if !is_current(&worker) {
+                return;
+            }
+            // The owner may have used a substitute, which has compiled less.
+            let Some(substitute) = own.replace(worker) else { return };
+            worker = substitute;
+        }
+        worker.owner = None;
+        let mut spare = self.spare.lock();
+        if is_current(&worker) && memory_of(&spare) + worker.interpreter.memory() <= MAX_SPARE_BYTES
+        {
+            spare.push(worker);
+        }
     }
 
     /// Discards all compiled scripts.
     pub(super) fn flush(&self) {
         self.generation.fetch_add(1, Relaxed);
-        let old = std::mem::take(&mut *self.idle.lock());
-        drop(old);
+        let mut old = std::mem::take(&mut *self.spare.lock());
+        old.extend(self.own.all().filter_map(|own| own.lock().take()));
     }
 
     /// Memory of the idle interpreters, in bytes.
     pub(super) fn memory(&self) -> usize {
-        self.idle.lock().iter().map(|worker| worker.interpreter.memory()).sum()
+        let own: usize = self.own.all().map(|own| memory_of(own.lock().as_slice())).sum();
+        own + memory_of(&self.spare.lock())
     }
+}
+
+fn memory_of(workers: &[Box<Worker>]) -> usize {
+    workers.iter().map(|worker| worker.interpreter.memory()).sum()
 }

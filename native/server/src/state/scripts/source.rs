@@ -1,7 +1,7 @@
 //! A cached script.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use ferric_lua::{Chunk, Digest, Interpreter};
 
@@ -21,8 +21,8 @@ pub(crate) struct Script {
     pub(super) forgotten: AtomicBool,
     /// SCRIPT LOAD has pinned the script.
     pub(super) loaded: AtomicBool,
-    /// The value of the use counter at the script's last use.
-    pub(super) used: AtomicU64,
+    /// The script has been used since it was queued for eviction.
+    pub(super) used: AtomicBool,
     pub(super) hints: Hints,
 }
 
@@ -49,9 +49,16 @@ impl Script {
             start,
             forgotten: AtomicBool::new(false),
             loaded: AtomicBool::new(false),
-            used: AtomicU64::new(0),
+            used: AtomicBool::new(false),
             hints: Hints::default(),
         })
+    }
+
+    /// Writes only the first time, so that the threads which run a script share its cache line.
+    pub(super) fn note_use(&self) {
+        if !self.used.load(Relaxed) {
+            self.used.store(true, Relaxed);
+        }
     }
 
     /// The text, and whether SCRIPT LOAD has pinned it; `None` if it is no longer cached.

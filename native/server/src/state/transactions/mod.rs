@@ -166,6 +166,10 @@ impl Shards {
         names.into_iter().any(|name| self.add(name))
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.needed.len()
+    }
+
     /// Opens a transaction that locks these shards.
     pub(crate) fn begin(self, access: &mut Access<'_>) -> Outcome {
         Ok(access.begin(Some(&mut self.needed.into_iter()))?)

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use ferric_commands::Args;
 use ferric_runtime::random::HashMap;
-use ferric_runtime::sync::Mutex;
+
+use crate::base::key_table::KeyTable;
 
 /// The registry's state for a client that watches keys.
 struct Watcher {
@@ -15,16 +16,13 @@ struct Watcher {
     strict: bool,
 }
 
-/// The watched keys of one database, each with its watchers.
-type Watched = HashMap<Box<[u8]>, Vec<Arc<Watcher>>>;
-
 /// All keys that clients watch. The engine reports every change under the lock of the key's shard,
 /// so a caller that holds that lock knows whether a key has changed since it was watched.
 #[derive(Default)]
 pub struct Watches {
     /// The number of entries; at 0, the common case, changes cost nothing.
     active: AtomicUsize,
-    databases: Mutex<HashMap<u16, Watched>>,
+    watchers: KeyTable<Vec<Arc<Watcher>>>,
 }
 
 /// The keys that one client watches, until this is dropped.
@@ -112,19 +110,15 @@ impl Drop for Watch {
 
 impl Watches {
     fn add(&self, db: u16, name: &[u8], flag: &Arc<Watcher>) {
-        let mut databases = self.databases.lock();
-        databases.entry(db).or_default().entry(name.into()).or_default().push(Arc::clone(flag));
+        self.watchers.add(db, name, |watchers| watchers.push(Arc::clone(flag)));
         self.active.fetch_add(1, Ordering::AcqRel);
     }
 
     fn remove(&self, db: u16, name: &[u8], flag: &Arc<Watcher>) {
-        let mut databases = self.databases.lock();
-        let Some(keys) = databases.get_mut(&db) else { return };
-        let Some(flags) = keys.get_mut(name) else { return };
-        flags.retain(|other| !Arc::ptr_eq(other, flag));
-        if flags.is_empty() {
-            keys.remove(name);
-        }
+        self.watchers.retain(db, name, |watchers| {
+            watchers.retain(|other| !Arc::ptr_eq(other, flag));
+            !watchers.is_empty()
+        });
         self.active.fetch_sub(1, Ordering::AcqRel);
     }
 }
@@ -138,20 +132,20 @@ impl Watches {
     #[inline]
     pub(crate) fn changed(&self, space: u16, key: &[u8]) {
         if self.active.load(Ordering::Acquire) > 0 {
-            let databases = self.databases.lock();
-            let flags = databases.get(&space).and_then(|keys| keys.get(key));
-            mark(flags.into_iter().flatten());
+            self.watchers.get(space, key, |watchers| mark(watchers));
         }
     }
 
     /// Any key may have been changed.
     pub(crate) fn break_all(&self) {
-        mark(self.databases.lock().values().flat_map(HashMap::values).flatten());
+        self.watchers.for_each(|_, _, watchers| mark(watchers));
     }
 
     /// The number of different keys that are watched.
     pub(crate) fn key_count(&self) -> usize {
-        self.databases.lock().values().map(HashMap::len).sum()
+        let mut count = 0;
+        self.watchers.for_each(|_, _, _| count += 1);
+        count
     }
 
     /// Whether any key is watched.
@@ -175,28 +169,21 @@ impl Watches {
         let applies = |watcher: &&Arc<Watcher>| {
             watcher.strict && !own.is_some_and(|own| Arc::ptr_eq(&own.watcher, watcher))
         };
-        let databases = self.databases.lock();
         if name.starts_with("flush") {
-            let flushed = databases.iter().filter(|(of, _)| name == "flushall" || **of == db);
-            mark(flushed.flat_map(|(_, keys)| keys.values()).flatten().filter(applies));
-        } else if let Some(keys) = databases.get(&db) {
-            mark(args[1..].iter().filter_map(|key| keys.get(*key)).flatten().filter(applies));
+            return self.watchers.for_each(|of, _, watchers| {
+                if name == "flushall" || of == db {
+                    mark(watchers.iter().filter(applies));
+                }
+            });
+        }
+        for key in &args[1..] {
+            self.watchers.get(db, key, |watchers| mark(watchers.iter().filter(applies)));
         }
     }
 
     /// Called when databases are flushed or swapped; see `ferric_engine::Observer`. As in Redis, a
     /// key counts as changed if it exists before or afterwards.
     pub(crate) fn rearranged(&self, after: &[Option<u16>], has_key: &dyn Fn(u16, &[u8]) -> bool) {
-        for (db, keys) in self.databases.lock().iter() {
-            let now = after.get(usize::from(*db)).copied().flatten();
-            if now == Some(*db) {
-                continue;
-            }
-            for (key, flags) in keys {
-                if has_key(*db, key) || now.is_some_and(|now| has_key(now, key)) {
-                    mark(flags);
-                }
-            }
-        }
+        self.watchers.for_each_rearranged(after, has_key, |_, _, watchers| mark(watchers));
     }
 }

@@ -65,7 +65,7 @@ pub struct Settings {
     pub data_dir: PathBuf,
     /// FerricStore's I/O back end (`auto`, `uring`, `posix`).
     pub io: &'static str,
-    /// FerricStore's number of shards, 0 for one per CPU.
+    /// FerricStore's number of shards, 0 for the default.
     pub shards: u32,
     /// The password clients need, if any.
     pub password: Option<String>,

@@ -1,10 +1,25 @@
-//! The engine's `sync` over model-checked parts.
+//! The engine's and the server's `sync` over model-checked parts.
 
 use std::ops::Deref;
 use std::time::Duration;
 
+pub(crate) use loom::sync::MutexGuard;
 pub(crate) use loom::sync::atomic::{AtomicPtr, Ordering, fence};
-use loom::sync::{Condvar, Mutex, atomic};
+use loom::sync::{Condvar, atomic};
+
+/// A mutex without poisoning.
+#[derive(Default)]
+pub(crate) struct Mutex<T>(loom::sync::Mutex<T>);
+
+impl<T> Mutex<T> {
+    pub(crate) fn new(value: T) -> Mutex<T> {
+        Mutex(loom::sync::Mutex::new(value))
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, T> {
+        self.0.lock().expect("no model panics here")
+    }
+}
 
 /// An atomic that different threads both store to and exchange.
 ///
@@ -66,6 +81,10 @@ exchanged!(AtomicBool, bool);
 exchanged!(AtomicU64, u64);
 
 impl AtomicU64 {
+    pub(crate) fn fetch_sub(&self, value: u64, order: Ordering) -> u64 {
+        self.fetch_add(value.wrapping_neg(), order)
+    }
+
     pub(crate) fn fetch_add(&self, value: u64, order: Ordering) -> u64 {
         let old = self.0.fetch_add(value, order);
         fence_if_consistent(order);
@@ -120,7 +139,7 @@ loom::lazy_static! {
 pub(crate) struct Guard(u64);
 
 pub(crate) fn pin() -> Guard {
-    let mut epoch = EPOCH.lock().expect("no model panics here");
+    let mut epoch = EPOCH.lock();
     epoch.next += 1;
     let number = epoch.next;
     epoch.guards.push(number);
@@ -130,7 +149,7 @@ pub(crate) fn pin() -> Guard {
 impl Guard {
     /// Runs `run` once all currently live guards have been dropped.
     pub(crate) fn defer(&self, run: impl FnOnce() + Send + 'static) {
-        let mut epoch = EPOCH.lock().expect("no model panics here");
+        let mut epoch = EPOCH.lock();
         let guards = epoch.guards.clone();
         epoch.deferred.push((guards, Box::new(run)));
     }
@@ -141,7 +160,7 @@ impl Guard {
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        let mut epoch = EPOCH.lock().expect("no model panics here");
+        let mut epoch = EPOCH.lock();
         epoch.guards.retain(|&guard| guard != self.0);
         epoch.deferred.iter_mut().for_each(|(guards, _)| guards.retain(|&guard| guard != self.0));
         let due: Vec<_> = epoch.deferred.extract_if(.., |(guards, _)| guards.is_empty()).collect();
@@ -173,7 +192,7 @@ impl Sleeper {
     }
 
     pub(crate) fn sleep(&self) {
-        let mut token = self.token.lock().expect("no model panics here");
+        let mut token = self.token.lock();
         while !*token {
             token = self.woken.wait(token).expect("no model panics here");
         }
@@ -186,7 +205,7 @@ impl Sleeper {
 
     pub(crate) fn wake(&self) {
         if self.registered.load(Ordering::Acquire) {
-            *self.token.lock().expect("no model panics here") = true;
+            *self.token.lock() = true;
             self.woken.notify_one();
         }
     }

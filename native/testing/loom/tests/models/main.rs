@@ -3,3 +3,4 @@
 mod handover;
 mod index;
 mod reservation;
+mod sharing;
