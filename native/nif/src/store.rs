@@ -297,6 +297,8 @@ fn settings(options: OpenOptions) -> Result<(Options, ServerOptions), Refusal> {
     engine.cloud = cloud.map_err(|why| (atoms::config(), why))?.map(|tier| tier as _);
     engine.shards = shards(options.shards);
     engine.durability = durability;
+    // As many as the process has been configured for.
+    engine.threads = 0;
     engine.segment_size = options.segment_size;
     engine.max_memory = max_memory(options.max_memory)?;
     engine.compression = compression(options.compression)?;

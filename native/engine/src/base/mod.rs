@@ -10,5 +10,6 @@ pub(crate) mod platform;
 pub(crate) mod prefetch;
 pub(crate) mod probe;
 pub(crate) mod sync;
+pub(crate) mod thread_pool;
 pub(crate) mod tuning;
 pub(crate) mod zeroed;

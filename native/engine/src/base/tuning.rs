@@ -32,6 +32,9 @@ pub struct Tuning {
     /// A plain value of up to this length is copied instead of shared. Writing it again takes
     /// about a millisecond, and the next read need not wait for an object.
     pub min_shared_bytes: u64,
+    /// A follower uses one thread for this many records, which is at least 1. Fewer are applied
+    /// sooner than a thread wakes up.
+    pub min_records_per_thread: usize,
 }
 
 impl Default for Tuning {
@@ -49,6 +52,7 @@ impl Default for Tuning {
             checkpoint_idle_delay_ms: 10_000,
             min_rebuild_keys: 1 << 10,
             min_shared_bytes: 1 << 20,
+            min_records_per_thread: 256,
         }
     }
 }

@@ -17,6 +17,7 @@ use ferric_runtime::sync::Mutex;
 use crate::Lsn;
 use crate::base::account::{Account, Purpose};
 use crate::base::io::LockGuard;
+use crate::base::thread_pool::ThreadPool;
 use crate::format::error::{CloseError, OpenError, ReadError};
 use crate::format::record::manifest::Identity;
 use crate::format::version::Format;
@@ -58,6 +59,8 @@ pub struct Engine {
     /// A backup is under way.
     pub(crate) backing_up: Arc<AtomicBool>,
     pub(crate) threads: Threads,
+    /// Indexes the frames that a follower receives.
+    pub(crate) indexing: Mutex<ThreadPool>,
     /// The last result of [`Engine::stats`].
     measured: Mutex<Stats>,
     /// Name of the I/O back end.
@@ -97,6 +100,7 @@ impl Engine {
             files,
             backing_up: Arc::default(),
             threads: Threads::new(&lock),
+            indexing: Mutex::new(ThreadPool::new("ferric-apply")),
             measured: Mutex::default(),
             io: options.io.name(),
             identity,
@@ -164,11 +168,14 @@ impl Engine {
         let sweeper = Arc::clone(&self.sweeper);
         self.threads.start("ferric-sweep", move || sweeper.run()).map_err(no_thread())?;
 
-        let reader = options.io.reader(FETCH_DEPTH);
-        let reader = reader.map_err(OpenError::io("start reading", &options.dir))?;
-        let core = Arc::clone(&self.core);
-        let fetch = move || core.residency.fetcher().run(reader, &*core);
-        self.threads.start("ferric-fetch", fetch).map_err(no_thread())?;
+        for _ in 0..self.core.stage_threads {
+            let reader = options.io.reader(FETCH_DEPTH);
+            let mut reader = reader.map_err(OpenError::io("start reading", &options.dir))?;
+            reader.share_buffer_limit(self.core.stage_threads);
+            let core = Arc::clone(&self.core);
+            let fetch = move || core.residency.fetcher().run(reader, &*core);
+            self.threads.start("ferric-fetch", fetch).map_err(no_thread())?;
+        }
 
         let core = Arc::clone(&self.core);
         let make_objects = move || objects::run(&core);

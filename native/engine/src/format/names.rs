@@ -7,7 +7,17 @@ pub(crate) const UNFINISHED: &str = "spare.new";
 /// Temporary names of files that are being created.
 pub(crate) const NEW_SEGMENT: &str = "segment.new";
 
-pub(crate) const NEW_MERGED: &str = "merged.new";
+/// One for each thread that compacts.
+pub(crate) const NEW_MERGED: [&str; 8] = [
+    "merged.new",
+    "merged.1.new",
+    "merged.2.new",
+    "merged.3.new",
+    "merged.4.new",
+    "merged.5.new",
+    "merged.6.new",
+    "merged.7.new",
+];
 
 pub(crate) const NEW_CHECKPOINT: &str = "checkpoint.new";
 

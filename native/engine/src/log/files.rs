@@ -168,8 +168,9 @@ impl Files {
 
     /// Removes the temporary files of an earlier run.
     pub(crate) fn remove_leftovers(&self) -> Result<()> {
-        [SPARE, UNFINISHED, NEW_SEGMENT, NEW_MERGED, NEW_CHECKPOINT, NEW_LIST, NEW_STUB, NEW_CACHE]
+        [SPARE, UNFINISHED, NEW_SEGMENT, NEW_CHECKPOINT, NEW_LIST, NEW_STUB, NEW_CACHE]
             .iter()
+            .chain(&NEW_MERGED)
             .try_for_each(|name| self.remove_if_there(&self.dir.join(name)))
     }
 
@@ -287,25 +288,25 @@ impl Files {
 
     /// Creates the file of a merged segment, with its header. It has a temporary name until
     /// [`Files::name_merged`].
-    pub(crate) fn create_merged(&self, id: u64, span: u32) -> Result<Arc<dyn File>> {
-        let path = self.dir.join(NEW_MERGED);
+    pub(crate) fn create_merged(&self, lane: usize, id: u64, span: u32) -> Result<Arc<dyn File>> {
+        let path = self.dir.join(NEW_MERGED[lane]);
         self.remove_if_there(&path)?;
         let file = self.open(&path, OpenMode::Create)?;
         let (log_id, shift, region) = (self.log_id, self.shift, Region::Merged);
         let header = SegmentHeader { log_id, id, span, shift, previous_end: 0, region };
-        file.write_all_at(&header.encode(), 0)?;
+        file.write_all_at(&header.encode(), 0).inspect_err(|_| drop(self.io.remove(&path)))?;
         Ok(file)
     }
 
-    /// Durably renames the last created merged segment, which must be complete and synced.
-    pub(crate) fn name_merged(&self, id: u64) -> Result<()> {
-        self.io.rename(&self.dir.join(NEW_MERGED), &merged_path(&self.dir, id))?;
+    /// Durably renames the lane's last merged segment, which must be complete and synced.
+    pub(crate) fn name_merged(&self, lane: usize, id: u64) -> Result<()> {
+        self.io.rename(&self.dir.join(NEW_MERGED[lane]), &merged_path(&self.dir, id))?;
         self.sync_dir(&self.dir)
     }
 
     /// Removes a merged segment that is not finished, or not wanted.
-    pub(crate) fn discard_merged(&self, id: u64) -> Result<()> {
-        self.remove_if_there(&self.dir.join(NEW_MERGED))?;
+    pub(crate) fn discard_merged(&self, lane: usize, id: u64) -> Result<()> {
+        self.remove_if_there(&self.dir.join(NEW_MERGED[lane]))?;
         self.remove_if_there(&merged_path(&self.dir, id))
     }
 

@@ -53,6 +53,20 @@ impl Prefaulter {
             }
         }
     }
+
+    /// [`Prefaulter::round`] for a follower, which cannot free unused pages. They stay allocated
+    /// until the open segment fills, so the log has to grow by a granule in each round.
+    pub(crate) fn follower_round(&mut self, log: &Log) {
+        let position = log.position();
+        let before = std::mem::replace(&mut self.last.0, position);
+        let grown = position.saturating_sub(before);
+        let granule = log.segments.granule();
+        if before > 0 && grown >= granule {
+            let from = self.end.max(position.next_multiple_of(granule));
+            let end = (position + 2 * grown).next_multiple_of(granule);
+            self.end = self.end.max(log.prefault(from..end));
+        }
+    }
 }
 
 impl Log {

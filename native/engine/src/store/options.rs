@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use ferric_runtime::thread;
+
 use crate::base::clock::{Clock, SystemClock};
 use crate::base::io::Io;
 use crate::base::tuning::Tuning;
@@ -20,6 +22,7 @@ use crate::store::observer::{NoObserver, Observer};
 use crate::store::pins::PinOptions;
 
 pub(crate) const DEFAULT_SEGMENT_SIZE: u64 = 64 << 20;
+const MAX_STAGE_THREADS: usize = 16;
 
 /// Settings of a store.
 #[derive(Clone)]
@@ -28,6 +31,9 @@ pub struct Options {
     pub dir: PathBuf,
     /// Number of shards; each has its lock and its index. At least 1.
     pub shards: u16,
+    /// Number of threads that execute commands; 0 for the runtime's `parallelism`. Compaction, a
+    /// follower's indexing and cold reads each use up to half as many.
+    pub threads: usize,
     /// Number of separate key spaces ("databases"), beside the reserved one.
     pub spaces: u16,
     /// When a write counts as done.
@@ -122,6 +128,7 @@ impl Options {
         Options {
             dir: dir.into(),
             shards: 1,
+            threads: 1,
             spaces: 16,
             durability: Durability::Quorum,
             segment_size: DEFAULT_SEGMENT_SIZE,
@@ -158,6 +165,12 @@ impl Options {
             clock: Arc::new(SystemClock),
             cancelled: Arc::default(),
         }
+    }
+
+    /// The most threads that one kind of background work uses.
+    pub(crate) fn stage_threads(&self) -> usize {
+        let threads = if self.threads == 0 { thread::parallelism() } else { self.threads };
+        (threads / 2).clamp(1, MAX_STAGE_THREADS)
     }
 
     pub(crate) fn log_settings(&self) -> LogSettings {

@@ -22,21 +22,24 @@ use crate::log::files::{merged_path, segment_path};
 use crate::log::remote_file::RemoteFile;
 
 /// Unfinished and spare files, which hold no data of the store.
-const TEMPORARY_FILES: [&str; 9] = [
+const TEMPORARY_FILES: [&str; 8] = [
     NEW_STUB,
     NEW_CACHE,
     names::SPARE,
     names::UNFINISHED,
     names::NEW_SEGMENT,
-    names::NEW_MERGED,
     names::NEW_CHECKPOINT,
     names::NEW_LIST,
     NEW_MANIFEST_FILE,
 ];
 
+fn is_temporary(name: &str) -> bool {
+    TEMPORARY_FILES.contains(&name) || names::NEW_MERGED.contains(&name)
+}
+
 /// Whether `name` is a file that an open store creates but that holds none of its data.
 pub fn is_auxiliary_file(name: &str) -> bool {
-    TEMPORARY_FILES.contains(&name)
+    is_temporary(name)
         || name == crate::maintenance::scrub::PROGRESS_FILE
         || name == EXTENT_FILE
         || name.starts_with(crate::log::reserve::RESERVE_PREFIX)
@@ -143,7 +146,7 @@ fn names(io: &dyn Io, dir: &Path, report: &mut CheckReport) -> Result<Names, Ope
             names.merged.insert(id, path);
         } else if let Some(id) = id(names::CHECKPOINT_PREFIX) {
             names.checkpoints.insert(id, path);
-        } else if TEMPORARY_FILES.contains(&name.as_str()) {
+        } else if is_temporary(&name) {
             report.note(format!("{name}: unfinished or spare file, ignored"));
         } else if name != LOCK_FILE
             && name != crate::format::names::OWNER_FILE

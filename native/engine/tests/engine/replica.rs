@@ -12,7 +12,7 @@ use ferric_engine::replica::{FrameInfo, Identity, LogEnd, ReceiveError, Replicat
 use ferric_engine::{Engine, Format, Op, Options, SOURCE_KEY, WriteError};
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::sync::Mutex;
-use ferric_runtime::thread;
+use ferric_runtime::{sim, thread};
 use ferric_test_support::{Deadline, wait_until};
 
 use crate::common::chains::{self, Lists};
@@ -23,6 +23,7 @@ use crate::common::{first_seed, get, put, quiet, rounds, simulated, wait};
 
 mod clocks;
 mod expiry;
+mod parallel;
 mod reads;
 
 const SHARDS: u16 = 2;
@@ -70,16 +71,27 @@ impl Node {
         identity: Option<Identity>,
         last_frame: Option<u64>,
     ) -> Node {
+        Node::with(io, |options| {
+            options.max_memory = max_memory;
+            options.identity = identity;
+            options.last_frame = last_frame;
+        })
+    }
+
+    fn with(io: SimIo, change: impl FnOnce(&mut Options)) -> Node {
         let reported = Arc::new(FrameEvents::default());
-        let options = Options {
+        let mut options = Options {
             shards: SHARDS,
             replication: Some(Arc::clone(&reported) as _),
-            identity,
-            last_frame,
             merge_rate: 0,
-            max_memory,
             ..with_lists(quiet(Arc::new(io.clone())))
         };
+        if sim::is_active() {
+            // The simulation's seed decides these.
+            options.threads = [1, 8][fastrand::usize(..2)];
+            options.tuning.min_records_per_thread = fastrand::usize(1..3);
+        }
+        change(&mut options);
         Node { io, engine: Engine::open(options).expect("open"), reported }
     }
 

@@ -161,6 +161,7 @@ fn draw_tuning(rng: &mut Rng) -> Tuning {
         checkpoint_idle_delay_ms: pick(rng, &[500, 10_000]),
         min_rebuild_keys: pick(rng, &[16, 1024]),
         min_shared_bytes: pick(rng, &[32 << 10, 1 << 20]),
+        min_records_per_thread: pick(rng, &[1, 256]),
     }
 }
 
@@ -168,6 +169,7 @@ fn draw_tuning(rng: &mut Rng) -> Tuning {
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     pub shards: u16,
+    pub threads: usize,
     pub max_memory: u64,
     pub max_undurable: u64,
     pub rebuild_memory: usize,
@@ -188,6 +190,7 @@ impl Settings {
         let periodic = Durability::Async { interval: Duration::from_millis(2) };
         Settings {
             shards,
+            threads: pick(rng, &[1, 1, 4, 8]),
             max_memory: pick(rng, &[4 << 20, 5 << 20, u64::MAX, u64::MAX]),
             max_undurable: pick(rng, &[8 << 10, 64 << 20, 64 << 20]),
             rebuild_memory: pick(rng, &[0, 256 << 20]),

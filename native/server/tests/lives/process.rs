@@ -77,6 +77,7 @@ fn flatten(value: Value, texts: &mut Vec<String>) -> Result<(), String> {
 fn engine_options(machine: &Machine, settings: Settings) -> Options {
     Options {
         shards: settings.shards,
+        threads: settings.threads,
         durability: settings.durability,
         segment_size: machine.plan.segment_bytes,
         max_undurable: settings.max_undurable,

@@ -21,7 +21,7 @@ use ferric_consensus::Frame;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::io::{Io, is_unreadable};
 use ferric_engine::replica::{FrameInfo, Identity, LogEnd, ReceiveError, Replication};
-use ferric_engine::{Clock, Format, OpenError, Options, Verifier, VerifyError};
+use ferric_engine::{Clock, Format, OpenError, Options, Tuning, Verifier, VerifyError};
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::sync::Mutex;
 use ferric_test_support::TIMEOUT;
@@ -165,6 +165,8 @@ impl Real {
             identity: Some(identity),
             last_frame,
             shards,
+            threads: [1, 6][rng.usize(..2)],
+            tuning: Tuning { min_records_per_thread: 1, ..Tuning::default() },
             clock: Arc::clone(clock) as _,
             max_memory: [u64::MAX, 256 << 10][rng.usize(..2)],
             checkpoint_bytes: [128 << 10, 1 << 20][rng.usize(..2)],

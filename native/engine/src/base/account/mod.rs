@@ -38,6 +38,8 @@ pub enum Purpose {
     Fetched,
     /// Objects that are being decoded.
     Decoding,
+    /// The buffers of additional threads that seal or compact segments.
+    Compaction,
     /// The input, queued commands and unsent replies of connections.
     Clients,
     /// Search indexes, queries and cursors.

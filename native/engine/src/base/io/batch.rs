@@ -15,6 +15,15 @@ pub(super) use pool::PoolReader;
 /// Upper limit on a reader's reads in flight, whatever depth was requested.
 pub(super) const MAX_DEPTH: usize = 1024;
 
+/// The bytes of buffers that a reader keeps for later reads, if it is the only one.
+pub(super) const MAX_SPARE_BYTES: usize = 16 << 20;
+/// Enough for a full queue of short reads.
+const MIN_SPARE_BYTES: usize = 2 << 20;
+
+pub(super) fn spare_bytes_for_one_of(readers: usize) -> usize {
+    (MAX_SPARE_BYTES / readers).max(MIN_SPARE_BYTES)
+}
+
 /// A read request.
 pub struct Read {
     /// The file, kept open until the read has finished.
@@ -59,6 +68,9 @@ pub trait BatchReader: Send {
     /// range that no file can have, or the device's error. Short transfers, `EINTR` and `EAGAIN`
     /// are handled here.
     fn wait(&mut self, done: &mut dyn FnMut(u64, Result<&[u8]>)) -> usize;
+
+    /// Keeps fewer buffers for later reads, because this is one of so many readers.
+    fn share_buffer_limit(&mut self, _readers: usize) {}
 
     /// A handle that interrupts a wait from another thread. It may outlive the reader.
     fn waker(&self) -> Waker;

@@ -10,6 +10,7 @@
 //!
 //! [`Options::last_frame`]: crate::Options::last_frame
 
+mod indexing;
 mod receive;
 
 use crossbeam_epoch as epoch;

@@ -2,19 +2,10 @@
 
 use std::collections::VecDeque;
 
-use smallvec::SmallVec;
-
+use super::indexing::enter_frames;
 use crate::engine::Engine;
 use crate::format::error::ReceiveError;
-use crate::format::record::frame;
 use crate::log::Received;
-use crate::log::expiry_mark::{self, RESET};
-use crate::maintenance::sweep::reset_horizon;
-use crate::store::access::{Hint, Key};
-use crate::store::core::LOG_TIME_UNIT_MS;
-
-/// Number of records that are looked up ahead, so that their cache misses overlap.
-const PREFETCH_RECORDS: usize = 16;
 
 /// Frames that are being written: those that were accepted, and why the rest were not.
 struct Batch<B> {
@@ -80,59 +71,8 @@ impl Engine {
             }
             error => error,
         });
-        self.enter_frames(frames.as_ref(), &received).and(outcome).map_err(|error| (error, frames))
-    }
-
-    /// Indexes the records of frames that have been written.
-    fn enter_frames(&self, mut frames: &[u8], received: &[Received]) -> Result<(), ReceiveError> {
-        let core = self.core();
-        for Received { at, records, mark, written_ms, holds_expiry } in received {
-            core.log.expiry_holds.follow(*holds_expiry);
-            // A leader that has restarted, or is of an earlier release, logs no reset.
-            if (1..=core.expiry.marks().horizon_ms().saturating_sub(LOG_TIME_UNIT_MS))
-                .contains(written_ms)
-            {
-                reset_horizon(core);
-            }
-            let mut records = frame::records(frames, at.address, *records);
-            let mut access = self.enter(*written_ms);
-            access.set_caller_syncs(true);
-            let large =
-                records.clone().next().and_then(|(_, it)| access.large_space(it.header.space));
-            loop {
-                let key_of = |bytes| access.key(large.unwrap_or(0), core.shard_of(bytes), bytes);
-                let keys: SmallVec<[Key<'_>; PREFETCH_RECORDS]> =
-                    records.clone().take(PREFETCH_RECORDS).map(|(_, it)| key_of(it.key)).collect();
-                if keys.is_empty() {
-                    break;
-                }
-                if large.is_some() {
-                    let hints: SmallVec<[Hint; PREFETCH_RECORDS]> =
-                        keys.iter().map(|it| (*it).into()).collect();
-                    access.warm_up(&hints);
-                }
-                for key in keys {
-                    let Some((address, record)) = records.next() else { break };
-                    match expiry_mark::time_of(&record.header, record.key) {
-                        Some(RESET) => {
-                            access.keep_locked(false);
-                            reset_horizon(core);
-                        }
-                        Some(before_ms) => core.expiry.marks().receive(before_ms, address),
-                        None => {}
-                    }
-                    core.log.expiry_holds.note_record(&record.header, record.key);
-                    access.keep_locked(true);
-                    let entered = access.enter_record((address, &record), key, &records);
-                    entered.map_err(|error| ReceiveError::Damaged(error.to_string()))?;
-                }
-            }
-            drop(access);
-            core.time.follow(*written_ms);
-            // Must come last: a checkpoint that begins after this frame must include its records.
-            core.log.entered(*mark, core.time.now_ms());
-            frames = &frames[at.len as usize..];
-        }
-        Ok(())
+        let entered =
+            enter_frames(self.core(), &mut self.indexing.lock(), frames.as_ref(), &received);
+        entered.and(outcome).map_err(|error| (error, frames))
     }
 }

@@ -2,6 +2,7 @@
 
 use super::{HEADER as RECORD_HEADER, View, align_up, u32_at, u64_at};
 use crate::base::crc;
+use crate::base::prefetch::prefetch;
 use crate::base::probe::broken;
 use crate::format::version::Format;
 
@@ -10,6 +11,8 @@ pub(crate) const HEADER: u64 = 64;
 /// Frames begin at multiples of this, so that writing one never touches a block of another.
 pub(crate) const BLOCK: u64 = 4096;
 const MAGIC: u32 = 0x314d_5246; // "FRM1"
+/// How far verification prefetches. The processor's own prefetcher stops at the end of each page.
+const PREFETCH_BYTES: usize = 2048;
 
 /// Set in the last frame of a clean shutdown.
 pub(crate) const FLAG_CLOSE: u32 = 1;
@@ -248,6 +251,7 @@ impl<'a> Records<'a> {
             return Ok(None);
         }
         let address = self.address;
+        prefetch(self.rest.as_ptr().wrapping_add(PREFETCH_BYTES));
         let view = View::read(self.rest, address)?;
         let total = view.header.total_len() as usize;
         let content = RECORD_HEADER + view.key.len() + view.value.len();

@@ -171,9 +171,9 @@ impl HintWriter {
             body_len: self.body.len() as u64,
             body_crc: crc32c::crc32c(&self.body),
         };
-        let mut block = Vec::with_capacity(LEN + self.body.len());
-        block.extend_from_slice(&header.encode());
-        block.extend_from_slice(&self.body);
+        // In place, since a second buffer of this size would have to be faulted in.
+        let mut block = self.body;
+        block.splice(..0, header.encode());
         (block, summary)
     }
 }

@@ -145,7 +145,7 @@ fn count(counter: &AtomicU64, n: u64) {
 /// number of callers times the records per request.
 pub(crate) struct Fetcher {
     state: Mutex<State>,
-    /// Maximum bytes in flight per thread, unless a single record is longer.
+    /// Maximum bytes in flight on all threads, unless a single record is longer.
     max_bytes: u64,
     /// Called after each batch of waiters.
     waiters_called: Arc<dyn Fn() + Send + Sync>,
@@ -160,6 +160,8 @@ struct State {
     flights: Flights<Flight>,
     /// The numbers and wakers of threads that can take more work.
     idle: Vec<(usize, Waker)>,
+    /// The bytes that all threads have taken and not yet reported as read.
+    bytes: u64,
     /// Threads started so far, and threads still running.
     started: usize,
     running: usize,
@@ -167,7 +169,7 @@ struct State {
 }
 
 impl Fetcher {
-    /// Creates a fetcher with at most `max_bytes` in flight per thread. It calls `waiters_called`
+    /// Creates a fetcher with at most `max_bytes` in flight in all. It calls `waiters_called`
     /// after each batch of waiters, so that waiters can queue their notifications and send them
     /// together.
     pub(crate) fn new(max_bytes: u64, waiters_called: Arc<dyn Fn() + Send + Sync>) -> Fetcher {

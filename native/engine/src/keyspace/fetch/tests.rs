@@ -216,6 +216,24 @@ fn duplicate_requests_share_an_in_flight_read() {
 }
 
 #[test]
+fn threads_read_side_by_side_within_one_limit_of_bytes() {
+    ferric_runtime::sim::run(1, || {
+        let setup = Setup::bounded(&sim(), Path::new("/d"), 4, 4 * RECORD);
+        let closed = setup.delivered.gate.write();
+        let asked = [0, 500, 1000, 1500, 2000].map(|number| {
+            let done = setup.ask(vec![cold(number)]);
+            ferric_runtime::sim::run_until_idle();
+            done
+        });
+        assert_eq!(setup.counter(|c| &c.reads), 2);
+        drop(closed);
+        asked.iter().for_each(assert_called_once);
+        assert_eq!(setup.fetcher.state.lock().bytes, 0);
+        setup.finish();
+    });
+}
+
+#[test]
 fn neighbours_are_one_read() {
     let setup = on_sim(1);
     // Unsorted: five close together, one within the gap limit after them, one beyond it.

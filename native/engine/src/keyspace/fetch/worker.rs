@@ -20,6 +20,8 @@ pub(super) struct Worker<'a> {
     /// Reads in flight by token, and their total bytes.
     jobs: HashMap<u64, Job>,
     bytes: u64,
+    /// This thread's part of [`State::bytes`].
+    reported_bytes: u64,
     next_token: u64,
     /// Reads that wait for capacity in the reader.
     backlog: Vec<Job>,
@@ -49,6 +51,7 @@ impl<'a> Worker<'a> {
             waker,
             jobs: HashMap::default(),
             bytes: 0,
+            reported_bytes: 0,
             next_token: 0,
             backlog: Vec::new(),
             finished: Vec::new(),
@@ -83,10 +86,12 @@ impl<'a> Worker<'a> {
         let mut next = None;
         if !stopped {
             state.idle.retain(|(number, _)| *number != self.number);
+            let capacity = capacity.saturating_sub(self.backlog.len());
             let full = self.take_refs(&mut state, capacity);
-            if !state.queue.is_empty() {
+            if !state.queue.is_empty() && self.taken.len() >= capacity {
                 next = state.idle.pop();
-            } else if !full {
+            } else if !full || self.reported_bytes == 0 {
+                // Records that wait for bytes are taken by the thread that frees some.
                 state.idle.push((self.number, Arc::clone(&self.waker)));
             }
         }
@@ -100,9 +105,11 @@ impl<'a> Worker<'a> {
 
     /// Takes records from the queue. Returns true if some did not fit, or no further one would.
     fn take_refs(&mut self, state: &mut State, capacity: usize) -> bool {
-        let capacity = capacity.saturating_sub(self.backlog.len());
-        let mut bytes = self.bytes + self.backlog.iter().map(Job::len).sum::<u64>();
+        let of_others = state.bytes - self.reported_bytes;
+        let mut bytes = of_others + self.bytes + self.backlog.iter().map(Job::len).sum::<u64>();
         loop {
+            state.bytes = bytes;
+            self.reported_bytes = bytes - of_others;
             let full =
                 self.taken.len() >= capacity || (bytes > 0 && bytes >= self.fetcher.max_bytes);
             let Some(cold) = state.queue.front().filter(|_| !full) else { return full };
@@ -205,11 +212,14 @@ impl Drop for Worker<'_> {
         let mut waiters = state.flights.finish(ended);
         state.idle.retain(|(number, _)| *number != self.number);
         state.running -= 1;
+        state.bytes -= self.reported_bytes;
+        let next = state.idle.pop();
         if state.running == 0 {
             state.stopped = true;
             waiters.extend(state.abandon());
         }
         drop(state);
+        next.inspect(|(_, wake)| wake());
         self.fetcher.call(waiters);
     }
 }

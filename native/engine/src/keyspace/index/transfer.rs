@@ -57,7 +57,9 @@ impl Index {
         let table = self.table_at(directory, directory.prefix(from as u32));
         let width = 1u64 << (HASH_BITS - table.depth());
         debug_assert!(from.is_multiple_of(width), "no table begins here");
-        let (prefix, slots) = (from & !(width - 1), table.entries().collect());
+        let prefix = from & !(width - 1);
+        let mut slots = Vec::with_capacity(table.cells().len());
+        slots.extend(table.entries());
         Some(TableCopy { prefix: prefix as u32, depth: table.depth(), slots, next: prefix + width })
     }
 }

@@ -160,6 +160,18 @@ impl Index {
         }
     }
 
+    /// [`Index::prefetch`] for a search that will probably fail. That goes on to the next empty
+    /// slot, which is several cache lines away in a dense table.
+    #[inline]
+    pub(crate) fn prefetch_for_miss(&self, hash: u32) {
+        const CELLS_PER_PREFETCH: usize = 8;
+        let Some(table) = self.table_of(hash) else { return };
+        let live = self.leaves[table.number() as usize].live() as usize;
+        let steps = if live * 3 > table.cells().len() * 2 { 4 } else { 1 };
+        let home = std::ptr::from_ref(table.home(hash));
+        (0..steps).for_each(|step| prefetch(home.wrapping_add(step * CELLS_PER_PREFETCH)));
+    }
+
     /// Finds the entry with this hash for which `is_key` holds.
     #[inline]
     pub(crate) fn find(&self, hash: u32, is_key: impl FnMut(Slot) -> bool) -> Option<SlotPosition> {

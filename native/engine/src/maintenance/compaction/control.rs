@@ -1,5 +1,6 @@
 //! Rate limiting, pausing and stopping of compaction.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ferric_runtime::sync::{Condvar, Mutex};
@@ -58,17 +59,18 @@ impl Control {
 }
 
 /// A token bucket, kept as the time at which it is full enough again (the generic cell rate
-/// algorithm, ITU-T I.371).
+/// algorithm, ITU-T I.371). Its clones share the rate.
+#[derive(Clone)]
 pub(super) struct Throttle<'c> {
     control: &'c Control,
     /// Bytes a second; 0 = no limit.
     rate: u64,
-    free_at: Instant,
+    free_at: Arc<Mutex<Instant>>,
 }
 
 impl<'c> Throttle<'c> {
     pub(super) fn new(control: &'c Control, rate: u64) -> Throttle<'c> {
-        Throttle { control, rate, free_at: time::now() }
+        Throttle { control, rate, free_at: Arc::new(Mutex::new(time::now())) }
     }
 
     /// Sleeps for `time`, unless compaction is paused or stopped.
@@ -84,8 +86,11 @@ impl<'c> Throttle<'c> {
         }
         let earliest = now.checked_sub(BURST).unwrap_or(now);
         let takes = Duration::from_secs_f64(bytes as f64 / self.rate as f64);
-        self.free_at = self.free_at.max(earliest) + takes;
-        self.control.wait_until(self.free_at)
+        let mut free_at = self.free_at.lock();
+        let due = earliest.max(*free_at) + takes;
+        *free_at = due;
+        drop(free_at);
+        self.control.wait_until(due)
     }
 }
 
@@ -94,7 +99,6 @@ mod tests {
     use ferric_runtime::thread;
 
     use super::*;
-    use std::sync::Arc;
 
     #[test]
     fn a_rate_is_kept() {

@@ -138,7 +138,7 @@ impl<'c> RecordFilter<'c> {
         for &at in batch {
             let Found { header, hash, .. } = found[at as usize];
             if let Some(space) = shard.spaces.iter().find(|space| space.id == header.space) {
-                space.index.prefetch(hash);
+                space.index.prefetch_for_miss(hash);
             }
         }
         for &at in batch {

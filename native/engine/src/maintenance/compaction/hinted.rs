@@ -155,7 +155,7 @@ impl Run {
             end = next_end;
         }
         let len = end - self.from;
-        self.bytes.clear();
+        self.bytes.truncate(len as usize);
         // Frees the memory of an earlier huge record.
         self.bytes.shrink_to(len.max(CHUNK_BYTES) as usize);
         self.bytes.resize(len as usize, 0);

@@ -18,6 +18,7 @@ mod decay;
 mod decision;
 mod estimate;
 mod hinted;
+mod lanes;
 mod output;
 mod reader;
 mod remote;
@@ -33,15 +34,19 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ferric_runtime::random::{HashMap, HashSet};
+use ferric_runtime::sync::Mutex;
 use ferric_runtime::{Backoff, time};
 
 pub(crate) use choice::{Effort, Goal};
 pub(crate) use control::Control;
+pub(crate) use lanes::{charge_threads, max_threads};
 pub(crate) use remote::is_mostly_dead;
 pub(crate) use scatter::{Rewrite, Scatter};
 pub(crate) use totals::totals;
 
 use crate::base::io::lacks_descriptors;
+use crate::base::probe::mark;
+use crate::base::thread_pool::ThreadPool;
 use crate::format::address::is_in_log;
 use crate::format::record::compressed::Compression;
 use crate::format::record::hint::Hint;
@@ -142,7 +147,9 @@ pub(crate) enum Planned {
 
 /// A round that is about to run.
 pub(crate) struct Plan {
-    inputs: Vec<SegmentInfo>,
+    /// The inputs, divided into [`lanes`] for at most `threads` threads.
+    lanes: Vec<Vec<SegmentInfo>>,
+    threads: usize,
     /// See [`SegmentStats::pinned_from`].
     pinned_from: u64,
     /// The round is not limited to the rate, and yields less to commits.
@@ -162,7 +169,7 @@ pub(crate) struct Compactor {
     control: Arc<Control>,
     rate: u64,
     /// Id of the next merged segment. Never reused, even if the segment was discarded.
-    next_id: u64,
+    next_id: Mutex<u64>,
     /// Segments whose needed records have been copied, and which are still part of the store.
     retired: Vec<u64>,
     /// Unreadable segments, with the time of the last attempt and the failures before it.
@@ -172,6 +179,8 @@ pub(crate) struct Compactor {
     /// See [`SegmentStats::record_bytes`].
     record_bytes: HashMap<u64, u64>,
     decay: Decay,
+    /// The threads of the lanes. Between rounds, they seal segments.
+    pub pool: ThreadPool,
 }
 
 impl Compactor {
@@ -190,13 +199,14 @@ impl Compactor {
             control,
             route: options.route,
             rate: options.merge_rate,
-            next_id: next_id.saturating_sub(files.merged_number(0)),
+            next_id: Mutex::new(next_id.saturating_sub(files.merged_number(0))),
             files,
             retired: Vec::new(),
             unreadable: HashMap::default(),
             postponed: HashMap::default(),
             record_bytes: HashMap::default(),
             decay: Decay::default(),
+            pool: ThreadPool::new("ferric-compact"),
         }
     }
 
@@ -261,12 +271,16 @@ impl Compactor {
             let is_counting = is_tight && self.count_records(&stats);
             return if is_counting { Planned::NotYet } else { Planned::Nothing };
         }
+        let is_urgent = self.is_urgent(&stats);
+        let rate = if is_urgent { 0 } else { self.rate };
+        let threads = if is_tight { 1 } else { lanes::threads_for(&self.core, rate) };
         Planned::Round(Box::new(Plan {
             pinned_from: stats.pinned_from(&inputs),
-            is_urgent: self.is_urgent(&stats),
+            is_urgent,
             skips_corruption: is_manual,
             copy_bytes: inputs.iter().map(|input| Estimate::of(&stats, input).worst_copy).sum(),
-            inputs,
+            lanes: lanes::divide(&self.core, &stats, &inputs, threads),
+            threads,
         }))
     }
 
@@ -310,30 +324,47 @@ impl Compactor {
     /// See [`CompactionError`]; the copies made so far stay, and so do the inputs.
     pub(crate) fn run(
         &mut self,
-        Plan { inputs, pinned_from, is_urgent, skips_corruption, .. }: Plan,
+        Plan { lanes, threads, pinned_from, is_urgent, skips_corruption, .. }: Plan,
         checkpointer: &Checkpointer,
         is_tight: bool,
     ) -> Result<(), CompactionError> {
         let throttle =
             Throttle::new(&self.control, if is_tight || is_urgent { 0 } else { self.rate });
-        let mut round = Round::new(
-            (&self.core, &self.files),
-            checkpointer,
-            self.route,
-            throttle,
-            &mut self.next_id,
-            pinned_from,
-        );
-        round.is_urgent = is_urgent;
-        round.skips_corruption = skips_corruption;
-        round.omits_hints = is_tight && inputs.iter().any(|it| round::lacks_hint(&self.core, it));
+        let inputs = lanes.concat();
+        let omits_hints = is_tight && inputs.iter().any(|it| round::lacks_hint(&self.core, it));
+        let begin = |lane| {
+            let mut round = Round::new(
+                (&self.core, &self.files),
+                checkpointer,
+                self.route,
+                throttle.clone(),
+                &self.next_id,
+                pinned_from,
+            );
+            round.lane = lane;
+            round.is_urgent = is_urgent;
+            round.skips_corruption = skips_corruption;
+            round.omits_hints = omits_hints;
+            round
+        };
+        let copy = |(number, inputs): (usize, &Vec<SegmentInfo>)| {
+            if number > 0 {
+                mark!("compaction has several lanes");
+            }
+            let mut lane = begin(number);
+            let outcome = lane.copy_inputs(inputs);
+            lane.discard();
+            outcome.map(|()| lane)
+        };
+        let mut round = begin(0);
         let outcome = if is_tight { round.rewrite_bases_first(&inputs) } else { Ok(()) };
-        let outcome = outcome.and_then(|()| inputs.iter().try_for_each(|input| round.merge(input)));
+        let outcome = outcome.and_then(|()| {
+            let _memory = charge_threads(&self.core, lanes.len());
+            let copied = self.pool.map(threads, lanes.iter().enumerate().collect(), copy);
+            copied.into_iter().try_for_each(|lane| lane.map(|lane| round.absorb(lane)))
+        });
         let outcome = outcome.and_then(|()| round.finish(&inputs));
         let outcome = outcome.and_then(|()| Ok(round.log_compacted(&inputs)?));
-        if outcome.is_err() {
-            round.discard();
-        }
         if !matches!(outcome, Ok(()) | Err(Failure::Merge(CompactionError::Halted))) {
             let failed = inputs.iter().map(|it| (it.number, (time::now(), it.live.bytes)));
             self.postponed.extend(failed);

@@ -22,6 +22,7 @@ const MAX_RECORDS: u64 = 1 << 20;
 pub(super) struct Output {
     file: Arc<dyn File>,
     log_id: u64,
+    lane: usize,
     id: u64,
     number: u64,
     span: u32,
@@ -54,22 +55,31 @@ pub(super) struct Finished {
 }
 
 impl Output {
-    /// Begins the merged segment `id`, large enough for a record of `len` bytes.
+    /// Begins a merged segment that is large enough for a record of `len` bytes. Its id is not
+    /// reused even if it is discarded.
     ///
     /// # Errors
     /// The file cannot be made, or there are no addresses left.
-    pub(super) fn create(files: &Files, id: u64, len: u64) -> Result<Output> {
+    pub(super) fn create(
+        files: &Files,
+        lane: usize,
+        next_id: &mut u64,
+        len: u64,
+    ) -> Result<Output> {
         let size = 1u64 << files.shift;
         let span = (BLOCK + FRAME_HEADER + len).div_ceil(size);
+        let id = *next_id;
         if span > MAX_COVERED / size || (id + span) << files.shift > MAX_POSITION {
             return Err(Error::other("no addresses are left for merged segments"));
         }
+        *next_id += span;
         let span = u32::try_from(span).map_err(Error::other)?;
         let number = files.merged_number(id);
         let start = MERGED | id << files.shift;
         Ok(Output {
-            file: files.create_merged(id, span)?,
+            file: files.create_merged(lane, id, span)?,
             log_id: files.log_id,
+            lane,
             id,
             number,
             span,
@@ -89,10 +99,6 @@ impl Output {
 
     pub(super) fn id(&self) -> u64 {
         self.id
-    }
-
-    pub(super) fn span(&self) -> u32 {
-        self.span
     }
 
     /// Whether the open frame takes `len` more bytes.
@@ -180,7 +186,7 @@ impl Output {
             hint_bytes = block.len() as u64;
         }
         self.file.sync_data()?;
-        files.name_merged(self.id)?;
+        files.name_merged(self.lane, self.id)?;
         Ok(Finished {
             number: self.number,
             span: self.span,

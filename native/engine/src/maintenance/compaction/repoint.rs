@@ -35,7 +35,7 @@ pub(super) fn repoint_all(
     moves: &mut [Move],
     base_rewrites: &mut BTreeSet<ColdValue>,
 ) {
-    moves.sort_by_key(|moved| moved.shard);
+    moves.sort_unstable_by_key(|moved| moved.shard);
     for of_shard in moves.chunk_by(|a, b| a.shard == b.shard) {
         for batch in of_shard.chunks(BATCH) {
             let guard = epoch::pin();

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use ferric_runtime::sync::Mutex;
+
 use super::base_rewrite::{RETRY_PAUSE, rewrite_bases, rewrite_shared};
 use super::control::Throttle;
 use super::decision::RecordFilter;
@@ -16,6 +18,7 @@ use crate::base::io::File;
 use crate::format::address::is_in_log;
 use crate::format::error::WriteError;
 use crate::format::record::compressed::Compressor;
+use crate::format::record::frame::BLOCK;
 use crate::format::record::{HEADER, Header, Kind, View, total_len};
 use crate::format::segment_reader::visit_intact;
 use crate::log::Files;
@@ -38,7 +41,13 @@ pub(super) struct Round<'m> {
     checkpointer: &'m Checkpointer,
     filter: RecordFilter<'m>,
     throttle: Throttle<'m>,
-    next_id: &'m mut u64,
+    /// The id of the next output. The lock also keeps other lanes from listing a segment that has
+    /// been added only in part.
+    next_id: &'m Mutex<u64>,
+    /// See [`super::lanes`].
+    pub lane: usize,
+    /// Written bytes that `Files::merged_bytes` lacks. Lanes would contend for it with each record.
+    uncounted: u64,
     compressor: Option<Compressor>,
     output: Option<Output>,
     /// The newest table found. Whether it is the newest of all does not matter: the one with the
@@ -62,7 +71,7 @@ impl<'m> Round<'m> {
         checkpointer: &'m Checkpointer,
         route: fn(&[u8], u16) -> u16,
         throttle: Throttle<'m>,
-        next_id: &'m mut u64,
+        next_id: &'m Mutex<u64>,
         pinned_from: u64,
     ) -> Round<'m> {
         Round {
@@ -72,6 +81,8 @@ impl<'m> Round<'m> {
             filter: RecordFilter::new(core, route, pinned_from),
             throttle,
             next_id,
+            lane: 0,
+            uncounted: 0,
             compressor: Compressor::new(should_compress(core)),
             output: None,
             spaces: None,
@@ -101,7 +112,7 @@ impl<'m> Round<'m> {
     }
 
     /// Copies the needed records of a segment.
-    pub(super) fn merge(&mut self, input: &SegmentInfo) -> Result<(), Failure> {
+    fn merge(&mut self, input: &SegmentInfo) -> Result<(), Failure> {
         let Some(mut place) = self.core.log.segments.on_disk(input.start) else { return Ok(()) };
         place.file = self.core.log.paced_segment((input.number, place.file), self.is_urgent);
         match Hinted::open(&place, self.files.log_id, input, &self.filter) {
@@ -294,12 +305,15 @@ impl<'m> Round<'m> {
         let output = match &mut self.output {
             Some(output) => output,
             none => {
-                let output = begin(self.files, self.next_id, len)?;
+                let output = Output::create(self.files, self.lane, &mut self.next_id.lock(), len)?;
                 none.insert(output.paced(&self.core.log, self.is_urgent))
             }
         };
         let (address, written) = output.push(header, key, value)?;
-        Counters::add(&self.files.merged_bytes, len);
+        self.uncounted += len;
+        if self.uncounted >= BLOCK {
+            Counters::add(&self.files.merged_bytes, std::mem::take(&mut self.uncounted));
+        }
         if written > 0 {
             self.throttle.spend(written)?;
         }
@@ -311,15 +325,18 @@ impl<'m> Round<'m> {
     /// a delta may then be logged that refers to a base in it.
     fn finish_output(&mut self) -> Result<(), Failure> {
         let Some(output) = &mut self.output else { return Ok(()) };
+        Counters::add(&self.files.merged_bytes, std::mem::take(&mut self.uncounted));
         let mut finished = output.finish(self.files, self.omits_hints)?;
         self.output = None;
         Counters::add(&self.files.merged_bytes, finished.hint_bytes);
         let segments = &self.core.log.segments;
         let number = finished.number;
         let file = self.files.sealed(number, Some(&*finished.file));
+        let listing = self.next_id.lock();
         segments.add(number, finished.span, None, Some(file));
         segments.set_summary(number, finished.summary);
         self.checkpointer.publish_segments()?;
+        drop(listing);
         self.core.warm(number);
         Counters::add(
             &self.core.log.counters.compaction_written,
@@ -332,12 +349,23 @@ impl<'m> Round<'m> {
         Ok(())
     }
 
-    /// Finishes the round after all inputs have been read.
-    pub(super) fn finish(&mut self, inputs: &[SegmentInfo]) -> Result<(), Failure> {
+    /// Copies the needed records of this lane's inputs, and points the index to the copies.
+    pub(super) fn copy_inputs(&mut self, inputs: &[SegmentInfo]) -> Result<(), Failure> {
+        inputs.iter().try_for_each(|input| self.merge(input))?;
         if let Some(Spaces { header, value }) = self.spaces.take() {
             self.write(&header, &[], &value)?;
         }
-        self.finish_output()?;
+        self.finish_output()
+    }
+
+    /// Takes over what is left to do after a lane has copied its inputs.
+    pub(super) fn absorb(&mut self, mut lane: Round<'_>) {
+        self.filter.base_rewrites.append(&mut lane.filter.base_rewrites);
+        self.skipped.append(&mut lane.skipped);
+    }
+
+    /// Finishes the round after all inputs have been copied.
+    pub(super) fn finish(&mut self, inputs: &[SegmentInfo]) -> Result<(), Failure> {
         rewrite_bases(self.core, &self.filter.base_rewrites, inputs, &mut self.throttle)?;
         rewrite_shared(self.core, inputs, &mut self.throttle)?;
         match self.skipped.iter().find(|&&number| SegmentStats::live_in(self.core, &[number]) > 0) {
@@ -379,7 +407,7 @@ impl<'m> Round<'m> {
     /// the store is next opened.
     pub(super) fn discard(&mut self) {
         if let Some(output) = self.output.take() {
-            drop(self.files.discard_merged(output.id()));
+            drop(self.files.discard_merged(self.lane, output.id()));
         }
     }
 }
@@ -389,15 +417,6 @@ fn note_newest(spaces: &mut Option<Spaces>, header: &Header, value: &[u8]) {
     if spaces.as_ref().is_none_or(|old| old.header.sequence < header.sequence) {
         *spaces = Some(Spaces { header: *header, value: value.to_vec() });
     }
-}
-
-/// Begins a merged segment. Its id is not reused even if the segment is discarded.
-fn begin(files: &Files, next_id: &mut u64, len: u64) -> std::io::Result<Output> {
-    let id = *next_id;
-    *next_id += 1;
-    let output = Output::create(files, id, len)?;
-    *next_id = id + u64::from(output.span());
-    Ok(output)
 }
 
 /// Whether a segment is large enough for a hint, and has had no space for one. If space is still

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::thread::{self, JoinHandle};
-use ferric_runtime::time;
+use ferric_runtime::{sim, time};
 use ferric_test_support::{Receive, seeds};
 
 use super::*;
@@ -32,6 +32,7 @@ mod concurrent;
 mod copying;
 mod failures;
 mod hinted;
+mod lanes;
 mod random;
 mod tombstones;
 

@@ -11,8 +11,8 @@ mod reclaim;
 mod release_pins;
 mod shrink;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use ::log::Level;
@@ -440,21 +440,25 @@ impl Worker {
     }
 
     fn seal_all(&mut self) {
-        let mut closing: Option<Instant> = None;
-        for number in std::mem::take(&mut self.unsealed) {
-            if self.shared.core.is_closed() {
-                // Closing does not wait for many segments: the rest are sealed at the next open.
-                if time::since(*closing.get_or_insert_with(time::now)) > CLOSE_SEAL_TIMEOUT {
-                    self.unsealed.push(number);
-                    continue;
-                }
-            }
-            self.reclaim.needs_trim = true;
+        let core = &*self.shared.core;
+        let closing = OnceLock::new();
+        let seal_one = |number| {
+            // Closing does not wait for many segments: the rest are sealed at the next open.
+            let is_late = core.is_closed()
+                && time::since(*closing.get_or_init(time::now)) > CLOSE_SEAL_TIMEOUT;
             let provide = |bytes| self.disk.provide_for_hint(bytes);
-            match seal(&self.shared.core, self.log_id, number, provide) {
-                Ok(true) => {}
-                Ok(false) => self.unhinted.push(number),
-                Err(error) => {
+            (number, (!is_late).then(|| seal(core, self.log_id, number, provide)))
+        };
+        let numbers = std::mem::take(&mut self.unsealed);
+        let threads = compaction::max_threads(core);
+        let _memory = compaction::charge_threads(core, threads.min(numbers.len()));
+        for (number, outcome) in self.compactor.pool.map(threads, numbers, seal_one) {
+            self.reclaim.needs_trim = true;
+            match outcome {
+                None => self.unsealed.push(number),
+                Some(Ok(true)) => {}
+                Some(Ok(false)) => self.unhinted.push(number),
+                Some(Err(error)) => {
                     self.failed_seals.push(number);
                     self.note_failure(error);
                 }

@@ -23,12 +23,13 @@ impl Access<'_> {
         })
     }
 
-    /// The number of the key space with this generation, if [`Access::is_large`] and its shards are
-    /// free.
-    pub(crate) fn large_space(&self, id: u32) -> Option<u16> {
-        let shard = self.core.keyspace.shards()[0].try_read()?;
-        let number = shard.spaces.iter().position(|space| space.id == id)? as u16;
-        self.is_large(number).then_some(number)
+    /// The number of the key space with this generation, if this shard is free and suggests that it
+    /// [is large](Access::is_large).
+    pub(crate) fn large_space(&self, shard: u16, id: u32) -> Option<u16> {
+        let shard = self.core.keyspace.shards()[usize::from(shard)].try_read()?;
+        let number = shard.spaces.iter().position(|space| space.id == id)?;
+        let tables = shard.spaces[number].index.tables() * self.core.keyspace.shards().len();
+        (tables > CACHED_TABLES).then_some(number as u16)
     }
 
     /// Prefetches index slots and records of these keys, so that their cache misses overlap. Only a

@@ -60,6 +60,8 @@ pub(crate) struct Core {
     pub expiry: Expiry,
     pub health: Health,
     pub tuning: Tuning,
+    /// See [`Options::stage_threads`].
+    pub stage_threads: usize,
     is_closed: AtomicBool,
 }
 
@@ -85,6 +87,7 @@ impl Core {
             expiry: Expiry::new(options),
             health: Health::default(),
             tuning: options.tuning,
+            stage_threads: options.stage_threads(),
             is_closed: AtomicBool::new(false),
         }
     }

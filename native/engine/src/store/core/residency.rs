@@ -10,7 +10,7 @@ use crate::keyspace::fetch::Fetcher;
 use crate::keyspace::working_set::{PinnedKeys, WorkingSets};
 use crate::store::options::Options;
 
-/// The most bytes that a fetching thread has in flight.
+/// The most bytes that the fetching threads have in flight together.
 const FETCH_BYTES: u64 = 8 << 20;
 
 /// The part of [`Core`](super::Core) that decides which records are in memory.

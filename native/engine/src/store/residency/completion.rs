@@ -47,6 +47,7 @@ impl ReadHandler for Core {
         }
         let place = self.locate(cold.address)?;
         self.count_read_of(cold);
+        self.prefetch_entry(cold);
         let Some(remote) = RemoteFile::of(&*place.file) else {
             return Some(Extent { place, len: cold.len, cached: self.uses_page_cache(cold) });
         };
@@ -115,6 +116,15 @@ impl Core {
         match missing.take_holder() {
             Some((holder, wanted)) => holder.add_at_once(&wanted, waiter),
             None => waiter,
+        }
+    }
+
+    /// Prefetches the index entry that the completion of a read will change.
+    fn prefetch_entry(&self, cold: &ColdRef) {
+        if let Some(shard) = self.keyspace.shards()[usize::from(cold.shard)].try_read()
+            && let Some(space) = shard.spaces.iter().find(|space| space.id == cold.space)
+        {
+            space.index.prefetch(cold.hash);
         }
     }
 

@@ -123,6 +123,7 @@ fn stats(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         ("budget.cache", Number(stats.cache_bytes)),
         ("budget.objects", Number(stats.object_bytes)),
         ("budget.decoding", charged(Purpose::Decoding)),
+        ("budget.compaction", charged(Purpose::Compaction)),
         ("budget.search", Number(ctx.caller.server.search().memory().bytes())),
         ("budget.transactions", charged(Purpose::Writes)),
         ("budget.replies", charged(Purpose::Replies)),

@@ -10,7 +10,7 @@ use ferric_runtime::channel::recv;
 use ferric_runtime::sync::{Condvar, Mutex};
 use ferric_runtime::thread::{self, JoinHandle};
 
-use super::{BatchReader, MAX_DEPTH, Read, Waker};
+use super::{BatchReader, MAX_DEPTH, MAX_SPARE_BYTES, Read, Waker, spare_bytes_for_one_of};
 
 /// Maximum threads per reader. Each has one read in flight. A device is saturated by fewer reads
 /// than it can queue, and every thread costs a stack.
@@ -33,6 +33,8 @@ pub(in crate::base::io) struct PoolReader {
     /// True while an [`Event::Woken`] is queued, so that there is at most one.
     woken: Arc<AtomicBool>,
     spare: Vec<Vec<u8>>,
+    spare_bytes: usize,
+    max_spare_bytes: usize,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -55,7 +57,7 @@ enum Event {
 }
 
 impl PoolReader {
-    /// Starts `depth` threads, or as many as are useful.
+    /// Starts one thread. Others follow when reads overlap.
     ///
     /// # Errors
     /// The system refuses a thread.
@@ -70,14 +72,20 @@ impl PoolReader {
             sender,
             woken: Arc::default(),
             spare: Vec::new(),
+            spare_bytes: 0,
+            max_spare_bytes: MAX_SPARE_BYTES,
             threads: Vec::new(),
         };
-        for _ in 0..depth.min(MAX_THREADS) {
-            let (shared, sender) = (Arc::clone(&reader.shared), reader.sender.clone());
-            let thread = thread::Builder::named("ferric-read").stack_size(STACK_BYTES);
-            reader.threads.push(thread.spawn(move || work(&shared, &sender))?);
-        }
+        reader.start_thread()?;
         Ok(reader)
+    }
+
+    fn start_thread(&mut self) -> Result<()> {
+        let shared = Arc::clone(&self.shared);
+        let sender = self.sender.clone();
+        let thread = thread::Builder::named("ferric-read").stack_size(STACK_BYTES);
+        self.threads.push(thread.spawn(move || work(&shared, &sender))?);
+        Ok(())
     }
 
     fn handle(&mut self, event: Event, done: &mut dyn FnMut(u64, Result<&[u8]>)) -> usize {
@@ -87,7 +95,10 @@ impl PoolReader {
         };
         self.in_flight -= 1;
         done(token, outcome.map(|()| bytes.as_slice()));
-        if bytes.capacity() <= MAX_SPARE && self.spare.len() < self.depth {
+        if bytes.capacity() <= MAX_SPARE
+            && self.spare_bytes + bytes.capacity() <= self.max_spare_bytes
+        {
+            self.spare_bytes += bytes.capacity();
             self.spare.push(bytes);
         }
         1
@@ -100,7 +111,12 @@ impl BatchReader for PoolReader {
             return Err(read);
         }
         self.in_flight += 1;
+        if self.threads.len() < self.in_flight.min(MAX_THREADS) {
+            // If the system refuses it, the read waits for one of the others.
+            drop(self.start_thread());
+        }
         let mut bytes = self.spare.pop().unwrap_or_default();
+        self.spare_bytes -= bytes.capacity();
         bytes.resize(read.len, 0);
         self.shared.queue.lock().jobs.push_back((read, bytes));
         self.shared.changed.notify_one();
@@ -122,6 +138,10 @@ impl BatchReader for PoolReader {
             count += self.handle(event, done);
         }
         count
+    }
+
+    fn share_buffer_limit(&mut self, readers: usize) {
+        self.max_spare_bytes = spare_bytes_for_one_of(readers);
     }
 
     fn waker(&self) -> Waker {

@@ -4,18 +4,23 @@ use std::io::Result;
 
 use memmap2::MmapMut;
 
+use crate::base::io::batch::MAX_SPARE_BYTES;
+
 /// Minimum buffer size: fits a record of a few kilobytes, rounded out to whole blocks.
 const MIN_BYTES: usize = 16 << 10;
 
-/// Maximum bytes of buffers kept for later reads.
-const MAX_SPARE_BYTES: usize = 16 << 20;
-
 /// A pool of buffers. Each is a separate mapping, so it is page-aligned as direct reads require,
 /// and a large one is returned to the system at once.
-#[derive(Default)]
 pub(super) struct Memory {
     spare: Vec<MmapMut>,
     spare_bytes: usize,
+    pub(super) max_spare_bytes: usize,
+}
+
+impl Default for Memory {
+    fn default() -> Memory {
+        Memory { spare: Vec::new(), spare_bytes: 0, max_spare_bytes: MAX_SPARE_BYTES }
+    }
 }
 
 impl Memory {
@@ -31,7 +36,7 @@ impl Memory {
 
     /// Takes a buffer back.
     pub(super) fn put(&mut self, buffer: MmapMut) {
-        if self.spare_bytes + buffer.len() <= MAX_SPARE_BYTES {
+        if self.spare_bytes + buffer.len() <= self.max_spare_bytes {
             self.spare_bytes += buffer.len();
             self.spare.push(buffer);
         }

@@ -10,7 +10,9 @@ use ferric_runtime::{thread, time};
 use io_uring::squeue::Entry;
 use io_uring::{IoUring, opcode, types};
 
-use super::super::batch::{BatchReader, ImmediateReader, MAX_DEPTH, Read, Waker};
+use super::super::batch::{
+    BatchReader, ImmediateReader, MAX_DEPTH, Read, Waker, spare_bytes_for_one_of,
+};
 use super::flight::{Flight, Progress, ReadMode};
 use super::memory::Memory;
 use super::registered::Registered;
@@ -340,6 +342,10 @@ impl BatchReader for UringReader {
                 return count;
             }
         }
+    }
+
+    fn share_buffer_limit(&mut self, readers: usize) {
+        self.memory.max_spare_bytes = spare_bytes_for_one_of(readers);
     }
 
     fn waker(&self) -> Waker {

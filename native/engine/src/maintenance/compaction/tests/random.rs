@@ -20,7 +20,7 @@ fn random_compactions_preserve_the_data_in_the_files() {
     for seed in seeds(30) {
         println!("FERRIC_TEST_SEED={seed}");
         let mut rng = Rng(seed);
-        let mut store = Store::new();
+        let mut store = Store::with(|options| options.threads = [1, 4, 16][seed as usize % 3]);
         store.hinted = seed % 2 == 0;
         for _ in 0..60 {
             for _ in 0..rng.below(40) {
