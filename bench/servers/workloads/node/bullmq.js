@@ -4,14 +4,15 @@ const { Queue, Worker } = require("bullmq");
 const { CONCURRENCY, connection, measure } = require("./measure.js");
 
 const PATIENCE_MS = 1000 * Number(process.env.SECONDS);
+const QUEUE = process.env.QUEUE ?? "mail";
 
 async function main() {
-  const queue = new Queue("mail", { connection });
+  const queue = new Queue(QUEUE, { connection });
   await queue.waitUntilReady();
   let added = 0;
   await measure("jobs added", () => queue.add("welcome", { user: added++, language: "en", template: "welcome" }));
 
-  const worker = new Worker("mail", async (job) => job.data.user, { connection, concurrency: CONCURRENCY });
+  const worker = new Worker(QUEUE, async (job) => job.data.user, { connection, concurrency: CONCURRENCY });
   const done = await new Promise((resolve, reject) => {
     let done = 0;
     let end = Infinity;
