@@ -110,11 +110,11 @@ pub const WITH_ROLLBACKS: [(Broken, &str, u64); 6] = [
 
 /// The same for real stores, whose runs also change with the engine.
 pub const WITH_STORES: [(Broken, &str, u64); 8] = [
-    (Broken::VotesAreForgotten, "two leaders", 7),
+    (Broken::VotesAreForgotten, "two leaders", 1),
     (Broken::AcknowledgesBeforeWrite, "no majority", 3),
-    (Broken::LeaderAcknowledgesBeforeSync, "lost frame", 8),
+    (Broken::LeaderAcknowledgesBeforeSync, "lost frame", 3),
     (Broken::ReadsSkipTheBarrier, "stale read", 5),
-    (Broken::LeaderCommitsAlone, "no majority", 1),
+    (Broken::LeaderCommitsAlone, "no majority", 3),
     (Broken::BackupLinksTheLastSegment, "shared inode", 1),
     (Broken::ReadsAreNotValidated, "uncommitted read", 1),
     (Broken::ShardsAreNotRanges, "incomplete scan", 2),
