@@ -315,6 +315,10 @@ defmodule FerricStore.Native do
           {:ok, {[{String.t(), String.t()}], [String.t()]}} | {:error, String.t()}
   defnif resolve_parameters(parameters)
 
+  @doc "Sets the number of threads for stores opened from now on. 0 follows the machine's limits."
+  @spec configure_threads(0..1024) :: pos_integer()
+  defnif configure_threads(wanted)
+
   @doc "The table of our own errors, and Redis's codes for a server that is unavailable."
   @spec own_errors() :: {[FerricStore.Error.Table.row()], [String.t()]}
   defnif own_errors()

@@ -124,6 +124,8 @@ settings:
   OTLP_ENDPOINT: ""
   TRACE_RATIO: ""
   SCRIPTING: ""
+  THREADS: ""
+  SPREAD_CLIENTS: ""
   BIND_SCHEDULERS: ""
   SAVE_RDB: ""
   RDB_DIR: ""
@@ -137,6 +139,7 @@ storage:
   className: ""
 
 # The memory budget is up to 60 % of the limit. There is none for the CPU: a leader that is throttled looks dead.
+# The server uses at most one core per 128 MiB of the memory limit, unless the setting THREADS is set.
 resources:
   requests:
     cpu: "1"

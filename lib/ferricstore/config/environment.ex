@@ -18,6 +18,7 @@ defmodule FerricStore.Config.Environment do
           rest: keyword(),
           cluster: keyword() | nil,
           tracing: keyword() | nil,
+          threads: non_neg_integer(),
           log_level: Logger.level() | :none | nil,
           warnings: [String.t()],
           notices: [String.t()]
@@ -173,6 +174,7 @@ defmodule FerricStore.Config.Environment do
       ],
       cluster: cluster(loaded.cluster, values),
       tracing: tracing(values),
+      threads: values.threads,
       log_level: log_level(values),
       warnings: loaded.warnings,
       notices: notices(loaded)

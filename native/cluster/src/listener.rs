@@ -24,8 +24,9 @@ use crate::{request, snapshot_transfer};
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The longest wait for a connection. Short, because a node that restarts needs its port again.
 const ACCEPT_TIMEOUT_MS: u8 = 20;
-/// Limit on concurrent connections: three for each node, plus those that are being replaced.
-const MAX_CONNECTIONS: usize = 256;
+/// Limit on concurrent connections: three for each node, plus those that are being replaced, and
+/// the further ones that the host accepts for forwarding.
+const MAX_CONNECTIONS: usize = 256 + 128;
 /// Without keepalive, a socket that only reads never learns that its peer gave up in a partition.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(5))

@@ -1,10 +1,10 @@
-//! Assigns clients to event loop threads.
+//! Assigns clients to event loop threads, and forwarded ones to lanes.
 //!
 //! The policy uses as few threads as can do the work: a thread with many clients finds several
 //! ready at a time, syncs the log once for all of them, and waits for no lock. Threads are
 //! identified by index. A load of `None` marks a thread that has ended.
 
-use crate::load::{BUSY_PERCENT, Load};
+use crate::load::Load;
 
 /// CPU use, in percent, from which a thread gets no new clients if another active thread uses less.
 const LOADED_PERCENT: u8 = 70;
@@ -22,20 +22,41 @@ pub(crate) enum Move {
 /// Decides whether thread `own` should move clients to another thread.
 pub(crate) fn plan_move(own: usize, loads: &[Option<Load>]) -> Option<Move> {
     let load = loads[own]?;
-    let does_as_well = |other: &Load| {
-        // Threads that mostly need the same lock only take turns, and the data bounces between
-        // their caches.
-        let same_shard = load.hot_shard.is_some() && other.hot_shard == load.hot_shard;
-        same_shard || load.percent + other.percent < FREE_PERCENT
-    };
-    if let Some((earlier, _)) = running(&loads[..own]).find(|(_, other)| does_as_well(other)) {
+    if let Some((earlier, _)) =
+        running(&loads[..own]).find(|(_, other)| one_does_as_well(&load, other))
+    {
         return Some(Move::All(earlier));
     }
-    if load.percent < BUSY_PERCENT || !load.has_idle_processor || load.hot_shard.is_some() {
+    if !needs_help(&load) {
         return None;
     }
     let (other, least) = running(loads).min_by_key(|(_, load)| load.percent)?;
     (least.percent < FREE_PERCENT).then_some(Move::Half(other))
+}
+
+/// Decides over how many lanes each event loop of a peer should spread its clients, from the current
+/// number and the loads of the threads that serve those lanes. The caller applies the bounds.
+pub(crate) fn plan_width(width: usize, mut loads: Vec<Load>) -> usize {
+    loads.sort_by_key(|load| std::cmp::Reverse(load.percent));
+    let [first, second] = [0, 1].map(|rank| loads.get(rank).copied().unwrap_or_default());
+    if loads.iter().any(needs_help) {
+        width * 2
+    } else if one_does_as_well(&first, &second) {
+        width.div_ceil(2)
+    } else {
+        width
+    }
+}
+
+fn needs_help(load: &Load) -> bool {
+    load.has_idle_processor && load.hot_shard.is_none()
+}
+
+fn one_does_as_well(load: &Load, other: &Load) -> bool {
+    // Threads that mostly need the same lock only take turns, and the data bounces between their
+    // caches.
+    let same_shard = load.hot_shard.is_some() && other.hot_shard == load.hot_shard;
+    same_shard || load.percent + other.percent < FREE_PERCENT
 }
 
 /// The thread that gets the next client. An idle thread is not woken for it, because only
@@ -54,9 +75,10 @@ fn running(loads: &[Option<Load>]) -> impl Iterator<Item = (usize, Load)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::load::BUSY_PERCENT;
 
     fn at(percent: u8) -> Option<Load> {
-        Some(Load { percent, has_idle_processor: true, hot_shard: None })
+        Some(Load { percent, has_idle_processor: percent >= BUSY_PERCENT, hot_shard: None })
     }
 
     fn at_shard(shard: u8) -> Option<Load> {
@@ -84,6 +106,24 @@ mod tests {
         assert_eq!(plan_move(2, &[at(80), at(20), at(20)]), Some(Move::All(1)));
         assert_eq!(plan_move(1, &[at(45), at(45)]), None);
         assert_eq!(plan_move(1, &[None, at(5)]), None);
+    }
+
+    #[test]
+    fn a_thread_that_is_saturated_with_its_syncs_shares_and_is_not_consolidated_again() {
+        let syncing = Load { percent: 60, has_idle_processor: true, hot_shard: None };
+        assert_eq!(plan_move(0, &[Some(syncing), at(0)]), Some(Move::Half(1)));
+        assert_eq!(plan_move(1, &[at(30), at(30)]), None);
+    }
+
+    #[test]
+    fn a_link_widens_while_a_lane_is_busy_and_narrows_when_fewer_would_do() {
+        let plan =
+            |loads: &[Option<Load>]| plan_width(4, loads.iter().flatten().copied().collect());
+        assert_eq!(plan(&[at(10), at(95)]), 8);
+        assert_eq!(plan(&[Some(Load { percent: 100, ..Load::default() })]), 4);
+        assert_eq!(plan(&[at(0), at(45), at(0), at(45)]), 4);
+        assert_eq!(plan(&[at(20), at(20), at(20)]), 2);
+        assert_eq!(plan(&[at_shard(1), at(0), at_shard(1)]), 2);
     }
 
     #[test]

@@ -44,6 +44,10 @@ const MAX_EVENTS: usize = 1024;
 const MAX_KEPT_REPLY_BYTES: usize = 256 << 10;
 
 pub(crate) struct EventLoop {
+    /// Its position among the loops.
+    index: usize,
+    /// With `spread-clients always`, the loop that got the last new client.
+    last_chosen: usize,
     server: Arc<Server>,
     current: Current,
     host: Arc<dyn Host>,
@@ -83,6 +87,7 @@ pub(crate) struct EventLoop {
 impl EventLoop {
     pub(crate) fn new(
         (server, host, workers): (Arc<Server>, Arc<dyn Host>, Arc<Workers>),
+        index: usize,
         options: Options,
     ) -> io::Result<EventLoop> {
         let poll = Poll::new()?;
@@ -92,6 +97,8 @@ impl EventLoop {
             watcher.upgrade().map(|it| it.push(LoopEvent::Synced)).is_some()
         }));
         Ok(EventLoop {
+            index,
+            last_chosen: 0,
             current: server.current(),
             server,
             host,
@@ -127,6 +134,14 @@ impl EventLoop {
     /// The server instance for the current opening of the store.
     pub(crate) fn server(&self) -> &Arc<Server> {
         &self.server
+    }
+
+    pub(crate) fn load(&mut self) -> &mut LoadMeter {
+        &mut self.load
+    }
+
+    fn spreads_always(&self) -> bool {
+        self.server.config().tunables().spreads_always.get() != 0
     }
 
     /// Serves clients. Returns true when the caller must sync the log and then call again, and
@@ -204,8 +219,10 @@ impl EventLoop {
         let now = Instant::now();
         let Some(load) = self.load.sample(now).filter(|_| self.stop.is_none()) else { return };
         self.inbox.set_load(load, now);
-        let own = inboxes.iter().position(|inbox| Arc::ptr_eq(inbox, &self.inbox));
-        let (other, count) = match own.and_then(|own| plan_move(own, &loads(inboxes, now))) {
+        if self.spreads_always() {
+            return;
+        }
+        let (other, count) = match plan_move(self.index, &loads(inboxes, now)) {
             None => return,
             Some(Move::All(other)) => {
                 self.inbox.set_load(Load::default(), now);

@@ -1,8 +1,9 @@
-//! The links on which nodes forward commands: one thread for each end of each.
+//! The links on which nodes forward commands: one thread for each end of each of their lanes.
 //!
 //! [`ferric_server::forward`] has the protocol. These threads only move its bytes and keep time.
 
 mod own;
+mod spread;
 
 use std::collections::HashMap;
 use std::io::{self, ErrorKind, Read, Write};
@@ -14,7 +15,10 @@ use std::time::{Duration, Instant};
 
 use ferric_server::Server;
 use ferric_server::clock::steady_ms;
-use ferric_server::forward::{Endpoint, HEARTBEAT_MS, Inbound, LinkError, Outbound, Spawn, Wake};
+use ferric_server::forward::{
+    Endpoint, Greeting, HEARTBEAT_MS, Inbound, LinkError, MAX_LANES, Outbound, Spawn, Trunk, Wake,
+    WantedLane,
+};
 use ferric_server::opening::Current;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token, Waker};
@@ -23,6 +27,7 @@ use parking_lot::{Condvar, Mutex};
 use crate::stream::unless_blocked;
 use crate::workers::Workers;
 use own::OwnLink;
+use spread::ServedLinks;
 
 const SOCKET: Token = Token(0);
 const WAKER: Token = Token(1);
@@ -33,6 +38,8 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The minimum and maximum time for which a stopping node keeps its links. The minimum lets it
 /// decline commands that are in flight.
 const LINGER: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+/// A lane that cannot be opened is tried again after at most this many heartbeats.
+const MAX_RETRY_HEARTBEATS: u32 = 128;
 const READ_SIZE: usize = 64 << 10;
 /// Maximum consecutive reads before timers and replies get their turn.
 const MAX_READS: usize = 16;
@@ -70,6 +77,9 @@ struct Shared {
     server: Current,
     peers: Arc<dyn Peers>,
     workers: Workers,
+    /// Maximum number of lanes of one link.
+    max_lanes: usize,
+    links: ServedLinks,
     is_stopping: AtomicBool,
     state: Mutex<State>,
     changed: Condvar,
@@ -78,7 +88,7 @@ struct Shared {
 #[derive(Default)]
 struct State {
     wants_review: bool,
-    /// How many links of other nodes are being served.
+    /// How many connections of other nodes are being served.
     served: usize,
 }
 
@@ -94,10 +104,13 @@ impl Links {
     ) -> io::Result<Links> {
         server
             .enable_forwarding((election * TIMEOUT_ELECTIONS).max(MIN_TIMEOUT).as_millis() as u64);
+        let threads = crate::Options::default().threads;
         let shared = Arc::new(Shared {
             server: server.current(),
             peers,
-            workers: Workers::start(crate::Options::default().threads)?,
+            workers: Workers::start(threads)?,
+            max_lanes: threads.min(MAX_LANES),
+            links: ServedLinks::default(),
             is_stopping: AtomicBool::new(false),
             state: Mutex::default(),
             changed: Condvar::new(),
@@ -118,7 +131,7 @@ impl Links {
     pub fn serve(self: Arc<Links>, name: &str, stream: Box<dyn PeerStream>) {
         let shared = Arc::clone(&self.0);
         drop(self);
-        shared.serve(name, stream);
+        shared.while_serving(name, || shared.serve(name, stream));
     }
 
     /// Ends all links, and waits briefly for the other nodes to get their replies.
@@ -183,11 +196,30 @@ impl Shared {
         })
     }
 
-    fn serve(self: &Arc<Shared>, name: &str, stream: Box<dyn PeerStream>) {
-        let spawn = self.spawner();
-        let begin =
-            |server: &Arc<Server>, wake| Inbound::new(server, name, wake, spawn, steady_ms());
-        self.while_serving(name, || self.run(stream, begin, &AtomicBool::new(true)));
+    fn running_server(&self) -> Option<Arc<Server>> {
+        self.server.get().filter(|_| !self.is_stopping())
+    }
+
+    fn serve(self: &Arc<Shared>, name: &str, stream: Box<dyn PeerStream>) -> io::Result<()> {
+        let mut socket = Socket::new(stream)?;
+        let (greeting, len) = socket.await_greeting()?;
+        let Some(server) = self.running_server() else { return Ok(()) };
+        let wake = socket.alarm.wake();
+        let (mut lane, mut inbound) = match greeting {
+            Greeting::Trunk => {
+                let inbound = Inbound::new(&server, name, wake, self.spawner(), steady_ms());
+                (self.links.add(name, inbound.trunk(), self.max_lanes), inbound)
+            }
+            Greeting::Lane(token) => {
+                let lane = self.links.join(name, token).ok_or(ErrorKind::ConnectionRefused)?;
+                let inbound =
+                    Inbound::lane(&server, lane.trunk(), wake, self.spawner(), steady_ms());
+                (lane, inbound)
+            }
+        };
+        drop(server);
+        inbound.receive(&socket.input[..len], steady_ms()).map_err(explain)?;
+        self.run(socket, inbound, |inbound| lane.balance(inbound), &AtomicBool::new(true))
     }
 
     /// Makes [`Links::stop`] wait for the link that `run` serves.
@@ -212,25 +244,74 @@ impl Shared {
         peers
     }
 
-    /// Opens a link to a node, and runs it until it breaks or is no longer wanted.
-    fn connect(self: &Arc<Shared>, name: &str, address: &str, is_wanted: &AtomicBool) {
-        let Some(server) = self.server.get().filter(|_| !self.is_stopping()) else { return };
-        if name == server.node_name() {
-            let link = OwnLink::open(&server, self.spawner());
-            drop(server);
-            self.while_serving(name, || {
-                let ended = self.pump_own(&link, is_wanted);
-                link.close();
-                self.peers.after_commands();
-                ended
-            });
-            return;
-        }
+    /// Opens a link to a node, or a further `lane` of it, and runs that until it breaks or is no
+    /// longer wanted.
+    fn connect(
+        self: &Arc<Shared>,
+        name: &str,
+        address: &str,
+        lane: Option<&WantedLane>,
+        is_wanted: &AtomicBool,
+    ) -> io::Result<()> {
+        let Some(server) = self.running_server() else { return Ok(()) };
         let has_groups = server.groups().has_groups();
         drop(server);
-        if let Ok(stream) = self.peers.connect(name, address, has_groups) {
-            let begin = |server: &Arc<Server>, wake| Outbound::new(server, name, wake, steady_ms());
-            report(self.run(stream, begin, is_wanted), "to", name);
+        let Ok(stream) = self.peers.connect(name, address, has_groups) else { return Ok(()) };
+        let socket = Socket::new(stream)?;
+        let Some(server) = self.running_server() else { return Ok(()) };
+        let outbound = match lane {
+            None => Outbound::new(&server, name, self.max_lanes, socket.alarm.wake(), steady_ms()),
+            Some(lane) => Outbound::lane(&server, lane, socket.alarm.wake(), steady_ms()),
+        };
+        drop(server);
+        let open_lanes = |outbound: &mut Outbound| {
+            while let Some(lane) = outbound.next_lane() {
+                let name = name.to_owned();
+                let address = address.to_owned();
+                self.dial_lane(lane, move |shared, lane| {
+                    let ended = shared.connect(&name, &address, Some(lane), &AtomicBool::new(true));
+                    report(ended, "to", &name);
+                });
+            }
+        };
+        self.run(socket, outbound, open_lanes, is_wanted)
+    }
+
+    /// Like [`Shared::connect`], for the link from this node to itself.
+    fn connect_own(
+        self: &Arc<Shared>,
+        lane: Option<(&WantedLane, Arc<Trunk>)>,
+        is_wanted: &AtomicBool,
+    ) {
+        let Some(server) = self.running_server() else { return };
+        let link = OwnLink::open(&server, lane, self.max_lanes, self.spawner());
+        let name = server.node_name().to_owned();
+        drop(server);
+        self.while_serving(&name, || {
+            let ended = self.pump_own(&link, is_wanted);
+            link.close();
+            self.peers.after_commands();
+            ended
+        });
+    }
+
+    /// Starts a thread that opens a lane, and tries again for as long as its link lasts.
+    fn dial_lane(
+        self: &Arc<Shared>,
+        lane: WantedLane,
+        connect: impl Fn(&Arc<Shared>, &WantedLane) + Send + 'static,
+    ) {
+        let shared = Arc::clone(self);
+        let keep = move || {
+            for beat in (1_u32..).take_while(|_| !lane.is_obsolete()) {
+                if beat.is_power_of_two() || beat.is_multiple_of(MAX_RETRY_HEARTBEATS) {
+                    connect(&shared, &lane);
+                }
+                std::thread::sleep(HEARTBEAT);
+            }
+        };
+        if let Err(error) = Builder::new().name("ferric-forward".into()).spawn(keep) {
+            log::warn!("forwarding on fewer connections, because a thread cannot start: {error}");
         }
     }
 
@@ -247,7 +328,7 @@ impl Shared {
     /// leader.
     fn supervise(self: &Arc<Shared>) {
         let mut dialers = HashMap::new();
-        while let Some(server) = self.server.get().filter(|_| !self.is_stopping()) {
+        while let Some(server) = self.running_server() {
             server.review_leader(steady_ms());
             self.peers.after_commands();
             let peers = self.wanted_peers(&server);
@@ -269,10 +350,15 @@ impl Shared {
     fn dial(self: &Arc<Shared>, (name, address): (String, String)) -> Option<Dialer> {
         let is_wanted = Arc::new(AtomicBool::new(true));
         let (shared, flag) = (Arc::clone(self), Arc::clone(&is_wanted));
+        let is_own = self.server.get()?.node_name() == name;
         let keep = move || {
             while flag.load(Ordering::Relaxed) {
                 let began = Instant::now();
-                shared.connect(&name, &address, &flag);
+                if is_own {
+                    shared.connect_own(None, &flag);
+                } else {
+                    report(shared.connect(&name, &address, None, &flag), "to", &name);
+                }
                 std::thread::sleep(HEARTBEAT.saturating_sub(began.elapsed()));
             }
         };
@@ -281,27 +367,25 @@ impl Shared {
         Some(Dialer(thread, is_wanted))
     }
 
-    /// Runs one end of a link until it breaks or is no longer wanted.
+    /// Runs one end of a lane until it breaks or is no longer wanted.
     fn run<E: Endpoint>(
         &self,
-        stream: Box<dyn PeerStream>,
-        begin: impl FnOnce(&Arc<Server>, Wake) -> E,
+        mut socket: Socket,
+        mut endpoint: E,
+        after_turn: impl FnMut(&mut E),
         is_wanted: &AtomicBool,
     ) -> io::Result<()> {
-        let Some(server) = self.server.get().filter(|_| !self.is_stopping()) else { return Ok(()) };
-        let mut socket = Socket::new(stream)?;
-        let mut endpoint = begin(&server, socket.alarm.wake());
-        drop(server);
-        let ended = self.pump(&mut socket, &mut endpoint, is_wanted);
+        let ended = self.pump(&mut socket, &mut endpoint, after_turn, is_wanted);
         drop(endpoint);
         self.peers.after_commands();
         ended
     }
 
-    fn pump(
+    fn pump<E: Endpoint>(
         &self,
         socket: &mut Socket,
-        endpoint: &mut impl Endpoint,
+        endpoint: &mut E,
+        mut after_turn: impl FnMut(&mut E),
         is_wanted: &AtomicBool,
     ) -> io::Result<()> {
         let mut shutdown = Shutdown::default();
@@ -312,6 +396,7 @@ impl Shared {
             socket.receive(endpoint)?;
             let timeout = Duration::from_millis(endpoint.poll(steady_ms()).map_err(explain)?);
             let is_sent = socket.send(endpoint)?;
+            after_turn(endpoint);
             self.peers.after_commands();
             if self.should_end(is_wanted) && shutdown.is_over(endpoint.wind_down() && is_sent) {
                 return Ok(());
@@ -320,10 +405,15 @@ impl Shared {
         }
     }
 
-    fn pump_own(&self, link: &OwnLink, is_wanted: &AtomicBool) -> io::Result<()> {
+    fn pump_own(self: &Arc<Shared>, link: &OwnLink, is_wanted: &AtomicBool) -> io::Result<()> {
         let mut shutdown = Shutdown::default();
         loop {
             let timeout = link.poll().map_err(explain)?;
+            while let Some((lane, trunk)) = link.next_lane() {
+                self.dial_lane(lane, move |shared, lane| {
+                    shared.connect_own(Some((lane, Arc::clone(&trunk))), &AtomicBool::new(true));
+                });
+            }
             self.peers.after_commands();
             if self.should_end(is_wanted) && shutdown.is_over(link.wind_down()) {
                 return Ok(());
@@ -407,6 +497,27 @@ impl Socket {
             output: Vec::new(),
             written: 0,
         })
+    }
+
+    /// Reads until it is known what the connection is. Also returns the length of that `input`.
+    fn await_greeting(&mut self) -> io::Result<(Greeting, usize)> {
+        let deadline = Instant::now() + MIN_TIMEOUT;
+        let mut len = 0;
+        loop {
+            match unless_blocked(|| self.stream.read(&mut self.input[len..]))? {
+                Some(0) => return Err(ErrorKind::UnexpectedEof.into()),
+                Some(read) => len += read,
+                None if Instant::now() >= deadline => return Err(explain(LinkError::Silent)),
+                None => {
+                    self.is_readable = false;
+                    self.wait(HEARTBEAT)?;
+                }
+            }
+            if let Some(greeting) = Greeting::of(&self.input[..len]).map_err(explain)? {
+                self.is_readable = true;
+                return Ok((greeting, len));
+            }
+        }
     }
 
     fn receive(&mut self, endpoint: &mut impl Endpoint) -> io::Result<()> {

@@ -43,9 +43,9 @@ pub struct Options {
 }
 
 impl Default for Options {
-    /// A thread for each processor that the process may use, and five seconds.
+    /// The configured number of threads, and five seconds.
     fn default() -> Options {
-        let threads = std::thread::available_parallelism().map_or(1, usize::from);
+        let threads = ferric_server::machine::threads::count();
         Options { threads, send_timeout: Duration::from_secs(5) }
     }
 }
@@ -71,7 +71,8 @@ impl Network {
     ) -> io::Result<Network> {
         let workers = Arc::new(Workers::start(options.threads)?);
         let around = || (Arc::clone(&server), Arc::clone(&host), Arc::clone(&workers));
-        let loops = (0..options.threads.max(1)).map(|_| EventLoop::new(around(), options));
+        let loops =
+            (0..options.threads.max(1)).map(|index| EventLoop::new(around(), index, options));
         let loops = loops.collect::<io::Result<Vec<EventLoop>>>()?;
         let inboxes: Arc<[_]> = loops.iter().map(|one| Arc::clone(one.inbox())).collect();
         let standby = Standby::new(loops.len());
@@ -162,8 +163,11 @@ impl Shared {
                 return;
             }
             let server = Arc::clone(running.event_loop.server());
+            let began = running.event_loop.load().begin_sync();
             own = self.standby.park_during(running, move || server.engine().sync());
-            if own.is_none() {
+            if let Some(running) = &mut own {
+                running.event_loop.load().end_sync(began);
+            } else {
                 // The sync has run its waiters' callbacks on this thread.
                 self.host.after_commands();
             }

@@ -62,6 +62,9 @@ fn resolve_parameters(given: Vec<Parameter>) -> Result<(Vec<Parameter>, Vec<Stri
                     .map_err(|expected| setting.invalid(&spelling, &value, &expected))?;
                 parameters.push((parameter.to_owned(), value));
             }
+            (None, None) if setting.name == "threads" => {
+                return Err(format!("{spelling} is set by `config :ferricstore, threads: N`"));
+            }
             (None, None) => {
                 return Err(format!(
                     "{spelling} is a setting of the standalone server. Use the options of \

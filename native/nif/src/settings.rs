@@ -57,6 +57,12 @@ fn parse_parameter<'a>(env: Env<'a>, name: &str, value: &str) -> Result<Term<'a>
     encode(env, &setting.parameter_kind.parse(value)?)
 }
 
+/// Dirty, because the container's limits are read from files.
+#[rustler::nif(schedule = "DirtyIo")]
+fn configure_threads(wanted: usize) -> usize {
+    ferric_server::machine::threads::configure(wanted)
+}
+
 #[rustler::nif]
 fn setting_variables() -> Vec<String> {
     table::settings().flat_map(Setting::variables).collect()

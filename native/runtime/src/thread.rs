@@ -4,6 +4,7 @@
 use std::cell::RefCell;
 use std::io;
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{self as os, Result};
 use std::time::Duration;
 
@@ -26,8 +27,23 @@ pub fn yield_now() {
     if crate::sim::is_active() { sleep(YIELD_TIME) } else { os::yield_now() }
 }
 
-/// The number of processors. It is fixed in a simulation, so that a seed repeats on any machine.
+/// The argument of [`set_parallelism`], or 0.
+static PARALLELISM: AtomicUsize = AtomicUsize::new(0);
+
+/// How many threads of one kind should run at once: the configured number, or one per processor.
 pub fn parallelism() -> usize {
+    let configured = PARALLELISM.load(Ordering::Relaxed);
+    if configured == 0 || crate::sim::is_active() { processors() } else { configured }
+}
+
+/// Sets [`parallelism`] for the whole process. Call it before opening a store.
+pub fn set_parallelism(threads: usize) {
+    PARALLELISM.store(threads, Ordering::Relaxed);
+}
+
+/// The number of processors, within the affinity mask and the CPU quota of either cgroup version.
+/// It is fixed in a simulation, so that a seed repeats on any machine.
+pub fn processors() -> usize {
     static PROCESSORS: LazyLock<usize> =
         LazyLock::new(|| os::available_parallelism().map_or(1, usize::from));
     if crate::sim::is_active() { SIMULATED_PROCESSORS } else { *PROCESSORS }

@@ -75,9 +75,10 @@ pub mod groups {
 
 /// The links over which cluster nodes forward commands to their leader.
 pub mod forward {
-    pub use crate::features::forward::inbound::{Inbound, Spawn};
-    pub use crate::features::forward::outbound::Outbound;
+    pub use crate::features::forward::inbound::{Greeting, Inbound, Spawn, Trunk};
+    pub use crate::features::forward::outbound::{Outbound, WantedLane};
     pub use crate::features::forward::{Endpoint, HEARTBEAT_MS};
+    pub use crate::node::forward::lanes::MAX_LANES;
     pub use crate::node::forward::round::MAX_ROUND_BYTES;
     pub use crate::node::forward::{Busy, Drain};
     pub use crate::state::forward::{LinkError, Wake};

@@ -108,6 +108,7 @@ defmodule FerricStore.Config.EnvironmentTest do
                {"sentinel-tls", "no"},
                {"sentinel-masters", "mymaster"},
                {"tls-replication", "no"},
+               {"spread-clients", "auto"},
                {"save-rdb", "no"},
                {"dbfilename", "dump.rdb"}
              ]
@@ -231,6 +232,7 @@ defmodule FerricStore.Config.EnvironmentTest do
                {"sentinel-tls", "no"},
                {"sentinel-masters", "mymaster"},
                {"tls-replication", "no"},
+               {"spread-clients", "auto"},
                {"save-rdb", "no"},
                {"dbfilename", "dump.rdb"}
              ]

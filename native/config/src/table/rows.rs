@@ -520,6 +520,14 @@ const RUNTIME: &[Setting] = &[
     parameter("busy-reply-threshold", COUNT, "5000")
         .doc("Milliseconds that a script may block other clients before they get `BUSY`.")
         .alias("lua-time-limit"),
+    setting("threads", integer(0, 1024), "0").doc(
+        "Number of event loops, of workers for long commands, and of Erlang schedulers. 0 means \
+         one per CPU that the container may use, but at most one per 128 MiB of its memory.",
+    ),
+    setting("spread-clients", Choice(&["auto", "always"]), "auto")
+        .doc("When clients are spread over the event loops. `auto` uses as few loops as keep up, which makes larger batches. `always` gives each new client to the next loop.")
+        .config("spread-clients", Mutable)
+        .per_node(),
     setting("bind-schedulers", AUTO_ON_OFF, "auto")
         .doc("Whether each Erlang scheduler is pinned to a CPU core."),
 ];

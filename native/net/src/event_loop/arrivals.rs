@@ -52,7 +52,7 @@ impl EventLoop {
                 Err(reply) => stream.refuse(&reply),
                 Ok(session) => {
                     let connection = Box::new(Connection::new(stream, session));
-                    if let Some(number) = pick_thread(&loads(inboxes, Instant::now())) {
+                    if let Some(number) = self.choose_loop(inboxes) {
                         inboxes[number].push(LoopEvent::Connected(connection));
                     }
                 }
@@ -67,6 +67,16 @@ impl EventLoop {
             },
             ServedBy::NoNode => stream.refuse(NO_LEADER),
         }
+    }
+
+    fn choose_loop(&mut self, inboxes: &[Arc<Inbox>]) -> Option<usize> {
+        let loads = loads(inboxes, Instant::now());
+        if !self.spreads_always() {
+            return pick_thread(&loads);
+        }
+        let mut following = (1..=loads.len()).map(|step| (self.last_chosen + step) % loads.len());
+        self.last_chosen = following.find(|number| loads[*number].is_some())?;
+        Some(self.last_chosen)
     }
 
     fn forward(&mut self, client: Forwarded) {
@@ -113,6 +123,10 @@ impl EventLoop {
             // Registration failed for lack of memory. Dropping the connection closes it.
             return;
         }
+        if let Some(session) = &mut connection.session {
+            session.set_event_loop(self.index);
+        }
+        self.server.stats().threads().add_event_loop(self.index);
         connection.address.set(&self.inbox, key);
         // Check for input, and for messages that arrived before the address was set.
         (connection.mail, connection.stream.readable) = (true, true);

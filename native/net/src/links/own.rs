@@ -3,7 +3,7 @@
 //! That part takes the same steps as the others, so both ends of a link are needed, but no
 //! connection. The event loop that has collected the commands passes them from one end to the
 //! other, and so executes them itself. A thread does what becomes due later, such as replying
-//! after the commit.
+//! after the commit. Each event loop has its own lane.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -11,13 +11,15 @@ use std::time::{Duration, Instant};
 
 use ferric_server::Server;
 use ferric_server::clock::steady_ms;
-use ferric_server::forward::{Endpoint, Inbound, LinkError, Outbound, Spawn, Wake};
+use ferric_server::forward::{
+    Endpoint, Inbound, LinkError, Outbound, Spawn, Trunk, Wake, WantedLane,
+};
 use parking_lot::{Condvar, Mutex};
 
 /// Exchanges that an event loop makes in a row before it leaves the rest to the thread.
 const MAX_INLINE_EXCHANGES: usize = 2;
 
-/// Both ends of the link from a node to itself.
+/// Both ends of one lane of the link from a node to itself.
 pub(super) struct OwnLink {
     /// `Err` once the link has broken or been closed.
     ends: Mutex<Result<Ends, LinkError>>,
@@ -81,14 +83,29 @@ fn exchange(ends: &mut Result<Ends, LinkError>) -> Result<Duration, LinkError> {
 }
 
 impl OwnLink {
-    pub(super) fn open(server: &Arc<Server>, spawn: Spawn) -> Arc<OwnLink> {
+    /// Opens the link, or a further `lane` of it.
+    pub(super) fn open(
+        server: &Arc<Server>,
+        lane: Option<(&WantedLane, Arc<Trunk>)>,
+        max_lanes: usize,
+        spawn: Spawn,
+    ) -> Arc<OwnLink> {
         let schedule = Arc::<Schedule>::default();
         let woken = Arc::clone(&schedule);
         let wake: Wake = Arc::new(move || woken.wake());
         let (name, now_ms) = (server.node_name(), steady_ms());
         Arc::new_cyclic(|link: &std::sync::Weak<OwnLink>| {
-            let inbound = Inbound::new(server, name, Arc::clone(&wake), spawn, now_ms);
-            let outbound = Outbound::new(server, name, wake, now_ms);
+            let (inbound, outbound) = match lane {
+                None => (
+                    Inbound::new(server, name, Arc::clone(&wake), spawn, now_ms),
+                    Outbound::new(server, name, max_lanes, wake, now_ms),
+                ),
+                Some((lane, trunk)) => (
+                    Inbound::lane(server, trunk, Arc::clone(&wake), spawn, now_ms),
+                    Outbound::lane(server, lane, wake, now_ms),
+                ),
+            };
+            inbound.trunk().set_spread(max_lanes, 1);
             let link = link.clone();
             outbound.on_flush(Arc::new(move || _ = link.upgrade().inspect(|it| it.flush())));
             let ends = Ends { outbound, inbound, buffer: Vec::new() };
@@ -128,6 +145,13 @@ impl OwnLink {
         let mut ends = self.ends.lock();
         self.schedule.state.lock().is_due = false;
         exchange(&mut ends)
+    }
+
+    /// See [`Outbound::next_lane`].
+    pub(super) fn next_lane(&self) -> Option<(WantedLane, Arc<Trunk>)> {
+        let mut ends = self.ends.lock();
+        let Ends { outbound, inbound, .. } = ends.as_mut().ok()?;
+        Some((outbound.next_lane()?, Arc::clone(inbound.trunk())))
     }
 
     /// Sleeps until there is work, or for `timeout`.

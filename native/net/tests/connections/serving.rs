@@ -7,7 +7,8 @@ use ferric_engine::io::sim::Fault;
 use ferric_server::ServerOptions;
 use ferric_server::testing::Fixture;
 
-use crate::setup::{Setup, eventually};
+use crate::client::Client;
+use crate::setup::{Node, Setup, any_port, eventually};
 
 over!([tcp, unix, tls, forwarded, redis]:
     commands_are_answered_in_order_however_they_arrive,
@@ -180,4 +181,18 @@ fn stopping_lets_commands_end_but_not_for_ever(setup: &Setup) {
         server.execute(&mut session, b"SCRIPT KILL\r\n", &mut reply, true);
         reply == b"+OK\r\n"
     });
+}
+
+#[test]
+fn idle_clients_share_one_event_loop_unless_they_are_always_spread() {
+    let node = Node::with_threads(None, 4);
+    let address = node.listen(&any_port(), false);
+    let call = |command| Client::connect(&address, None).unwrap().call(command);
+    for (command, loops) in
+        [("CONFIG SET spread-clients auto", 1), ("CONFIG SET spread-clients always", 4)]
+    {
+        assert_eq!(call(command), "+OK");
+        (0..4).for_each(|_| assert_eq!(call("SET k 1"), "+OK"));
+        assert_eq!(node.server.stats().threads().event_loops(), loops);
+    }
 }

@@ -50,6 +50,10 @@ pub struct Node {
 
 impl Node {
     fn start(gate: Option<Role>) -> Node {
+        Node::with_threads(gate, 1)
+    }
+
+    pub fn with_threads(gate: Option<Role>, threads: usize) -> Node {
         CapturedLog::start();
         let Fixture { server, disk, session } = Fixture::new();
         drop(session);
@@ -57,7 +61,7 @@ impl Node {
             server.set_gate(Arc::new(gate));
         }
         let (server, host) = (Arc::new(server), Arc::new(RecordingHost::default()));
-        let options = Options { threads: 1, send_timeout: Duration::from_millis(100) };
+        let options = Options { threads, send_timeout: Duration::from_millis(100) };
         let network = Network::start(Arc::clone(&server), Arc::clone(&host) as _, options).unwrap();
         Node { network, server, host, disk, certifier: Arc::default() }
     }
@@ -99,7 +103,7 @@ pub fn listening(address: &SockAddr) -> (Socket, SockAddr) {
 }
 
 /// The leader's address; `None` on the leader.
-struct Role(Option<String>);
+pub struct Role(Option<String>);
 
 impl Gate for Role {
     fn serves(&self) -> bool {

@@ -17,6 +17,13 @@ use crate::node::server::Server;
 pub const METRICS: &[Metric] = &[
     // Server
     gauge("shards", "Number of index shards.", |s| s.server.engine().shards() as u64),
+    gauge("threads", "Most event loops, and most workers for long commands.",
+        |_| ferric_runtime::thread::parallelism() as u64),
+    gauge("event_loops_used", "Event loops that have served a client since the start.",
+        |s| s.server.stats().threads().event_loops()),
+    gauge("forwarding_lanes_used",
+        "Open connections on which nodes have forwarded commands to this one. Each has a thread.",
+        |s| s.server.stats().threads().lanes()),
     // Clients and commands
     gauge("connections", "Open client connections.", |s| s.server.clients().connected() as u64)
         .no_info(),

@@ -8,7 +8,9 @@
 mod base;
 #[path = "../../../server/src/node/forward/calls.rs"]
 mod calls;
+pub mod fence_models;
 mod format;
+mod forward;
 pub mod handover_models;
 pub mod index_models;
 mod keyspace;

@@ -85,7 +85,11 @@ fn examine(mut arguments: Vec<String>, findings: &mut Vec<Finding>) -> Result<()
     findings.extend(cloud_tier::examine(&settings, data));
     findings.extend(cloud_tier::describe(&metrics));
     findings.extend(machine::examine(&read, cores, effective.max_clients as u64));
-    findings.extend(settings::examine(&settings, effective, cores));
+    findings.extend(settings::examine(
+        &settings,
+        effective,
+        crate::start::configure_threads(&settings),
+    ));
     findings.extend(saves::examine(&settings));
     findings.extend(groups::examine(&settings, data));
     findings.extend(metrics::zone_majority(&metrics));

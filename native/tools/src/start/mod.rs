@@ -14,7 +14,7 @@ use std::process::Command;
 use ferric_config::conf::{self, Overrides};
 use ferric_config::{Environment, Settings, table};
 use ferric_server::config::startup;
-use ferric_server::machine::cores;
+use ferric_server::machine::{cores, threads};
 
 use crate::distribution;
 use crate::instance::{Identity, REPLACED, Server, TOKEN, process, socket, specific_addresses};
@@ -94,6 +94,7 @@ fn script(command: &str, arguments: &[String], mut env: Environment) -> Result<S
     }
     if STARTING.contains(&command) {
         let settings = startup::load(&env)?;
+        variables.extend(thread_variables(configure_threads(&settings), &env));
         startup::check_conversion(&settings)?;
         notes.iter().for_each(|note| report(&format!("FerricStore: {note}")));
         let replaced: BTreeMap<_, _> = variables.keys().map(|it| (it, given.raw(it))).collect();
@@ -108,6 +109,22 @@ fn script(command: &str, arguments: &[String], mut env: Environment) -> Result<S
     }
     let exports = variables.iter().map(|(name, it)| format!("export {name}={}\n", quoted(it)));
     Ok(exports.chain(must_move.then(|| "cd /\n".to_owned())).collect())
+}
+
+/// Applies the setting `threads` to this process as the server will, and returns the number.
+pub(crate) fn configure_threads(settings: &Settings) -> usize {
+    threads::configure(settings.get("threads").integer().unwrap_or_default())
+}
+
+/// Sizes the virtual machine and glibc, which would both go by the host's processors.
+fn thread_variables(count: usize, env: &Environment) -> Variables {
+    // ERL_AFLAGS is read first, so any flag of the user's wins.
+    let flags = format!("+S {count}:{count} {}", env.raw("ERL_AFLAGS"));
+    let mut variables = Variables::from([("ERL_AFLAGS".to_owned(), flags)]);
+    if env.raw("MALLOC_ARENA_MAX").is_empty() {
+        variables.insert("MALLOC_ARENA_MAX".to_owned(), threads::within_memory(count).to_string());
+    }
+    variables
 }
 
 /// The variables that a server's virtual machine needs besides its settings.
@@ -240,6 +257,15 @@ mod tests {
             std::process::Command::new("sh").args(["-c", &script]).output().expect("a shell");
         let expected = format!("ferricstore_7000@127.0.0.1|requirepass {value}");
         assert_eq!(String::from_utf8_lossy(&output.stdout), expected);
+    }
+
+    #[test]
+    fn schedulers_and_arenas_follow_the_threads_unless_the_user_sets_them() {
+        let variables = thread_variables(2, &Environment::default());
+        assert_eq!([&variables["ERL_AFLAGS"], &variables["MALLOC_ARENA_MAX"]], ["+S 2:2 ", "2"]);
+        let own = [("ERL_AFLAGS", "+S 1:1"), ("MALLOC_ARENA_MAX", "7")];
+        let env = Environment::new(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        assert_eq!(Vec::from_iter(thread_variables(2, &env).into_values()), ["+S 2:2 +S 1:1"]);
     }
 
     #[test]

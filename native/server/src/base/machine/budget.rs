@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ferric_engine::Options;
+use ferric_runtime::thread;
 
 use super::control_groups::{Controller, Read, of_this_process};
 use crate::base::platform::{Os, Platform};
@@ -15,6 +16,10 @@ pub const MIN: u64 = 16 << 20;
 /// Memory that an idle server uses beyond its budget, in bytes: the Erlang runtime with its code
 /// and tables, thread stacks, and the kernel's overhead for them.
 const RUNTIME_BYTES: u64 = 128 << 20;
+/// That covers this many threads of each kind.
+const INCLUDED_THREADS: usize = 4;
+/// Each further one adds this many bytes: schedulers, an event loop, workers, and their buffers.
+const THREAD_BYTES: u64 = 3 << 20;
 /// Startup fails when less than this is left of the memory limit, in bytes.
 const START_MARGIN_BYTES: u64 = 24 << 20;
 /// The default budget in percent of all memory, and of the memory left by the runtime. The smaller
@@ -24,19 +29,27 @@ const PERCENT_OF_REST: u64 = 75;
 
 /// The default budget on this machine, in bytes.
 pub fn share_of_machine() -> u64 {
-    share(available_here())
+    share(available_here(), runtime_here())
+}
+
+fn runtime_here() -> u64 {
+    runtime_bytes(thread::parallelism())
+}
+
+fn runtime_bytes(threads: usize) -> u64 {
+    RUNTIME_BYTES + threads.saturating_sub(INCLUDED_THREADS) as u64 * THREAD_BYTES
 }
 
 /// A warning for the operator if a budget of this many bytes is likely to get the process killed.
 pub fn warning(budget: u64) -> Option<String> {
-    warning_under(available_here()?, budget)
+    warning_under(available_here()?, runtime_here(), budget)
 }
 
 /// Keeps the index of a store within the memory of this machine or container, both while it opens
 /// and afterwards. A budget above that memory is taken to mean that there is swap space.
 pub fn limit_index(options: &mut Options) {
     let limit = available_here().filter(|limit| options.max_memory <= *limit);
-    options.available_memory = limit.map(|it| it.saturating_sub(RUNTIME_BYTES).max(MIN));
+    options.available_memory = limit.map(|it| it.saturating_sub(runtime_here()).max(MIN));
     options.max_index_memory = Some(options.available_memory.unwrap_or(u64::MAX));
     options.check_memory =
         limit.map(|limit| Arc::new(start_guard(limit, || Os::memory().anonymous)) as _);
@@ -64,7 +77,7 @@ fn start_guard(limit: u64, anonymous: impl Fn() -> u64) -> impl Fn() -> Result<(
 }
 
 /// Without Linux's system files, only the machine's memory is known.
-fn available_here() -> Option<u64> {
+pub(crate) fn available_here() -> Option<u64> {
     available(&Os::read_system_file).or_else(|| Some(Os::memory().machine).filter(|it| *it > 0))
 }
 
@@ -73,29 +86,33 @@ fn available(read: Read<'_>) -> Option<u64> {
     of_this_process(read, &MEMORY, limit).into_iter().chain(machine_memory(read)).min()
 }
 
-fn share(available: Option<u64>) -> u64 {
-    share_of_limit(available.unwrap_or(0)).max(MIN)
+fn share(available: Option<u64>, runtime: u64) -> u64 {
+    share_of_limit(available.unwrap_or(0), runtime).max(MIN)
 }
 
-fn share_of_limit(limit: u64) -> u64 {
-    (limit / 100 * PERCENT_OF_ALL).min(limit.saturating_sub(RUNTIME_BYTES) / 100 * PERCENT_OF_REST)
+fn share_of_limit(limit: u64, runtime: u64) -> u64 {
+    (limit / 100 * PERCENT_OF_ALL).min(limit.saturating_sub(runtime) / 100 * PERCENT_OF_REST)
 }
 
-fn warning_under(limit: u64, budget: u64) -> Option<String> {
-    let [limit_mib, budget_mib, runtime_mib] =
-        [limit, budget, RUNTIME_BYTES].map(|bytes| bytes >> 20);
-    if share_of_limit(limit) < MIN {
+fn warning_under(limit: u64, runtime: u64, budget: u64) -> Option<String> {
+    let [limit_mib, budget_mib, runtime_mib] = [limit, budget, runtime].map(|bytes| bytes >> 20);
+    if share_of_limit(limit, runtime) < MIN {
+        let remedy = if runtime > RUNTIME_BYTES {
+            ", or lower FERRICSTORE_THREADS"
+        } else {
+            " to 256 MiB or more"
+        };
         return Some(format!(
             "the memory limit of {limit_mib} MiB is too small: the runtime alone needs about \
-             {runtime_mib} MiB, so the kernel may kill the server. Raise the limit to 256 MiB or more"
+             {runtime_mib} MiB, so the kernel may kill the server. Raise the limit{remedy}"
         ));
     }
-    (budget > limit - RUNTIME_BYTES).then(|| {
+    (budget > limit - runtime).then(|| {
         format!(
             "the memory budget of {budget_mib} MiB and the runtime's {runtime_mib} MiB exceed the \
              memory limit of {limit_mib} MiB, so the kernel may kill the server as the data grow. \
              Raise the limit, or lower FERRICSTORE_MAX_MEMORY to {} MiB",
-            share_of_limit(limit) >> 20
+            share_of_limit(limit, runtime) >> 20
         )
     })
 }
@@ -131,10 +148,13 @@ mod tests {
 
     /// The default budget on a system with these files.
     fn share_of(files: &[(&str, &str)]) -> u64 {
-        share(available(&|path| {
-            let found = files.iter().find(|(name, _)| Path::new(name) == path);
-            found.map(|(_, text)| (*text).to_owned())
-        }))
+        share(
+            available(&|path| {
+                let found = files.iter().find(|(name, _)| Path::new(name) == path);
+                found.map(|(_, text)| (*text).to_owned())
+            }),
+            RUNTIME_BYTES,
+        )
     }
 
     const MACHINE: (&str, &str) = ("/proc/meminfo", "MemTotal:  8388608 kB\nMemFree: 1 kB\n");
@@ -218,18 +238,26 @@ mod tests {
     #[test]
     fn leaves_space_for_the_runtime_under_a_small_limit() {
         for limit in [160 << 20, 256 << 20, 512 << 20, GIB, 64 * GIB] {
-            let budget = share_of_limit(limit);
+            let budget = share_of_limit(limit, RUNTIME_BYTES);
             assert!(budget >= MIN && budget + budget / 4 + RUNTIME_BYTES < limit, "{limit}");
-            assert_eq!(warning_under(limit, budget), None);
+            assert_eq!(warning_under(limit, RUNTIME_BYTES, budget), None);
         }
     }
 
     #[test]
     fn a_limit_that_is_too_small_or_a_budget_above_it_is_named() {
-        let text = warning_under(128 << 20, MIN).expect("a warning");
+        let text = warning_under(128 << 20, RUNTIME_BYTES, MIN).expect("a warning");
         assert!(text.contains("limit of 128 MiB is too small"), "{text}");
-        let text = warning_under(256 << 20, GIB).expect("a warning");
+        let text = warning_under(256 << 20, RUNTIME_BYTES, GIB).expect("a warning");
         assert!(text.contains("budget of 1024 MiB") && text.contains("limit of 256 MiB"), "{text}");
+    }
+
+    #[test]
+    fn many_threads_take_their_memory_from_the_budget() {
+        let budget_mib = |threads| share_of_limit(512 << 20, runtime_bytes(threads)) >> 20;
+        assert_eq!([2, 4, 64].map(budget_mib), [287, 287, 152]);
+        let text = warning_under(256 << 20, runtime_bytes(64), MIN).expect("a warning");
+        assert!(text.contains("lower FERRICSTORE_THREADS"), "{text}");
     }
 
     #[test]

@@ -17,8 +17,11 @@ const CPU: Controller =
 
 /// Whether a server that starts now has, as far as is known, the cores to itself.
 pub fn are_for_one_server() -> bool {
-    let cores = thread::parallelism();
-    cores > MAX_SHARED_CORES && !is_limited(&Os::read_system_file) && Os::may_bind_schedulers()
+    let cores = thread::processors();
+    cores > MAX_SHARED_CORES
+        && cores == thread::parallelism()
+        && !is_limited(&Os::read_system_file)
+        && Os::may_bind_schedulers()
 }
 
 /// Whether the process's control groups have a CPU quota. They then take turns on all cores.

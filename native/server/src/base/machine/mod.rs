@@ -4,3 +4,4 @@ pub mod budget;
 mod control_groups;
 pub mod cores;
 pub mod shards;
+pub mod threads;

@@ -243,14 +243,26 @@ impl Batch<'_> {
     /// timeout.
     pub(super) fn link(&mut self) -> Result<Arc<Link>, Option<Ran>> {
         let target = self.target.zip(self.groups);
-        let group = self.groups.and_then(|routes| routes.group(self.target.unwrap_or(routes.own)));
-        self.session.forward.epoch = group.map_or(0, |group| group.epoch);
+        self.note_epoch();
         let server = self.server;
         match target.map_or_else(|| server.route(), |(at, routes)| server.route_to(routes, at)) {
             Route::Link(link) => Ok(link),
             Route::Hold(slot) => Err(Some(self.hold(slot))),
             Route::Down => Err(None),
         }
+    }
+
+    fn note_epoch(&mut self) {
+        let group = self.groups.and_then(|routes| routes.group(self.target.unwrap_or(routes.own)));
+        self.session.forward.epoch = group.map_or(0, |group| group.epoch);
+    }
+
+    /// The leadership ID if the session's stream already goes to the leader. That spares a clone of
+    /// the link, whose count all threads would write.
+    fn bound_leadership(&mut self) -> Option<u64> {
+        self.note_epoch();
+        let link = self.session.forward.link().filter(|_| self.target.is_none())?;
+        self.server.node.router.is_target(link).then(|| link.leadership())
     }
 
     /// Stops the running command until the slot is released.
@@ -275,17 +287,22 @@ impl Batch<'_> {
         if let Some(ran) = self.check_forwardable(entry) {
             return ran;
         }
-        let link = match self.link() {
-            Ok(link) => link,
-            Err(held) => return held.unwrap_or_else(|| self.fail_without_leader(entry)),
+        let (leadership, link) = match self.bound_leadership() {
+            Some(leadership) => (leadership, None),
+            None => match self.link() {
+                Ok(link) => (link.leadership(), Some(link)),
+                Err(held) => return held.unwrap_or_else(|| self.fail_without_leader(entry)),
+            },
         };
-        if let Some(ran) = self.check_leader(entry, link.leadership()) {
+        if let Some(ran) = self.check_leader(entry, leadership) {
             return ran;
         }
         if self.pops_for_closed_client(entry, args) {
             return Ran::Control(Control::Close);
         }
-        self.bind(link);
+        if let Some(link) = link {
+            self.bind(link);
+        }
         self.session.freshness.note_forwarded();
         if entry.is(Trait::RunsTransaction) {
             return self.forward_transaction(entry, args);

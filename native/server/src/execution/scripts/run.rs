@@ -11,7 +11,7 @@ use super::host::Commands;
 use crate::execution::{cold, memory};
 use crate::node::context::{Context, Fault, Outcome, Rerun};
 use crate::state::refusal;
-use crate::state::scripts::limits::{CLIENT_THREAD_LIMITS, LONG_LIMITS, SCHEDULER_LIMITS};
+use crate::state::scripts::limits::{LONG_LIMITS, SCHEDULER_LIMITS, client_thread_limits};
 use crate::state::scripts::pool::Worker;
 use crate::state::scripts::{Call, Code};
 use crate::state::transactions::Shards;
@@ -151,7 +151,8 @@ fn interpret(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Faul
         Code::Script(script) => worker.chunk(script)?,
         Code::Function(member) => worker.function(&member.library, &member.function().name)?,
     };
-    let short = if ctx.caller.session.own_thread { CLIENT_THREAD_LIMITS } else { SCHEDULER_LIMITS };
+    let short =
+        if ctx.caller.session.own_thread { client_thread_limits() } else { SCHEDULER_LIMITS };
     let run = Run {
         keys: call.keys,
         arguments: call.arguments,

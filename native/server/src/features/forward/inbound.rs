@@ -2,28 +2,33 @@
 
 mod parts;
 mod streams;
+mod trunk;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ferric_engine::Lsn;
 use ferric_runtime::random::HashMap;
 use ferric_runtime::sync::Mutex;
 use ferric_sharding::Map;
 
-use super::{Endpoint, HEARTBEAT_MS, SUSPECT_MS, send_map};
+use super::order::Order;
+use super::{Endpoint, SUSPECT_MS, heartbeat_interval_ms, send_map};
+use crate::base::progress::Exclusive;
 use crate::node::catalog::libraries::announced_libraries;
 use crate::node::groups::receive_map;
 use crate::node::opening::Current;
 use crate::node::server::Server;
 use crate::state::forward::marks::{Mark, Origin};
-use crate::state::forward::mesh::Interest;
+use crate::state::forward::mesh::{Interest, SentMarks};
 use crate::state::forward::outbox::Outbox;
 use crate::state::forward::wire::{Added, Frames, Message, Role};
 use crate::state::forward::{LinkError, Wake};
 use crate::state::scripts::Script;
 use parts::LargeReplies;
 use streams::{Stream, WorkerResult};
+pub use trunk::{Greeting, Trunk};
 
 /// Cached scripts are sent to a new peer while its outbox holds fewer bytes than this.
 const SCRIPT_BYTES: usize = 1 << 20;
@@ -54,12 +59,12 @@ impl Events {
     }
 }
 
-/// A link that another node has opened to this one.
+/// One lane of a link that another node has opened to this one.
 pub struct Inbound {
     server: Arc<Server>,
     current: Current,
-    /// The link's number in the mesh.
-    number: u64,
+    trunk: Arc<Trunk>,
+    order: Order,
     outbox: Arc<Outbox>,
     frames: Frames,
     events: Events,
@@ -78,8 +83,19 @@ pub struct Inbound {
     /// The role, leadership ID and cluster tag last sent to the peer.
     status: Option<(Role, u64, u64)>,
     sent_map: Arc<[u8]>,
-    /// The version of the marks that the peer has been sent, if it takes them.
-    sent_marks: Option<u64>,
+    /// Set if the peer takes marks.
+    sent_marks: Option<SentMarks>,
+    takes_lanes: bool,
+    sent_offer: Option<Message<'static>>,
+    /// How many replies have been sent, and how many of them the peer has handled.
+    sent_replies: u64,
+    handled_replies: u64,
+    /// This connection does not count in [`Trunk::unsettled`].
+    is_settled: bool,
+    /// It has run a round.
+    is_used: bool,
+    /// Time in each shard, by [`Exclusive::shard`].
+    exclusive: [Duration; u64::BITS as usize],
     /// The next output has a reply, which marks must precede.
     has_replied: bool,
     catalog_version: u64,
@@ -89,13 +105,52 @@ pub struct Inbound {
 }
 
 impl Inbound {
-    /// Accepts a link from the node with this name.
+    /// Accepts a link from the node with this name. The result is its trunk.
     pub fn new(server: &Arc<Server>, name: &str, wake: Wake, spawn: Spawn, now_ms: u64) -> Inbound {
         let outbox = Outbox::new(Arc::clone(&wake));
+        let trunk = Trunk::new(server.node.mesh.add_inbound(name, &outbox), &outbox);
+        let mut inbound = Inbound::on(server, trunk, outbox, wake, spawn, now_ms);
+        inbound.scripts = server.node.scripts.all();
+        inbound
+    }
+
+    /// Accepts a further lane of a link.
+    pub fn lane(
+        server: &Arc<Server>,
+        trunk: Arc<Trunk>,
+        wake: Wake,
+        spawn: Spawn,
+        now_ms: u64,
+    ) -> Inbound {
+        Inbound::on(server, trunk, Outbox::new(Arc::clone(&wake)), wake, spawn, now_ms)
+    }
+
+    /// The link that this is a lane of.
+    pub fn trunk(&self) -> &Arc<Trunk> {
+        &self.trunk
+    }
+
+    /// The time that commands have spent under each shard's exclusive lock since the last call.
+    pub fn take_exclusive(&mut self) -> impl Iterator<Item = Exclusive> {
+        (0..)
+            .zip(&mut self.exclusive)
+            .map(|(shard, time)| Exclusive { shard, time: std::mem::take(time) })
+    }
+
+    fn on(
+        server: &Arc<Server>,
+        trunk: Arc<Trunk>,
+        outbox: Arc<Outbox>,
+        wake: Wake,
+        spawn: Spawn,
+        now_ms: u64,
+    ) -> Inbound {
+        *trunk.unsettled.lock() += 1;
         Inbound {
             server: Arc::clone(server),
             current: server.current(),
-            number: server.node.mesh.add_inbound(name, &outbox),
+            order: Order::new(&trunk.outbox, &outbox),
+            trunk,
             outbox,
             frames: Frames::default(),
             events: Events(Arc::new((Mutex::default(), wake))),
@@ -106,10 +161,17 @@ impl Inbound {
             held: Vec::new(),
             awaited: 0,
             timers: BTreeSet::new(),
-            scripts: server.node.scripts.all(),
+            scripts: Vec::new(),
             status: None,
             sent_map: Arc::default(),
             sent_marks: None,
+            takes_lanes: false,
+            sent_offer: None,
+            sent_replies: 0,
+            handled_replies: 0,
+            is_settled: false,
+            is_used: false,
+            exclusive: [Duration::ZERO; _],
             has_replied: false,
             catalog_version: 0,
             now_ms,
@@ -132,12 +194,25 @@ impl Inbound {
         Ok(())
     }
 
+    /// Handles the input up to a fence that has yet to arrive on the trunk.
+    fn consume(&mut self, bytes: &[u8]) -> Result<(), LinkError> {
+        let mut frames = std::mem::take(&mut self.frames);
+        let handled = frames.receive(bytes, |message| match self.order.admits(&message) {
+            true => self.handle(message).map(|()| true),
+            false => Ok(false),
+        });
+        self.frames = frames;
+        handled
+    }
+
     fn handle(&mut self, message: Message<'_>) -> Result<(), LinkError> {
         match message {
-            Message::Heartbeat { takes_parts, link: Added(link) } => {
+            Message::Heartbeat { takes_parts, link: Added(link), takes_lanes, replies } => {
+                self.takes_lanes = takes_lanes.0;
+                self.handled_replies = replies.0;
                 self.large_replies.is_enabled = takes_parts.0;
                 if link != 0 && self.sent_marks.is_none() {
-                    self.sent_marks = Some(0);
+                    self.sent_marks = Some(SentMarks::default());
                     self.outbox.set_link(link);
                 }
             }
@@ -151,11 +226,13 @@ impl Inbound {
                 self.outbox.push(Message::Libraries { digest, texts });
             }
             Message::Interest { kind, name, count } => {
-                self.server.node.mesh.set_remote(self.number, kind, name, count);
+                self.server.node.mesh.set_remote(self.trunk.number, kind, name, count);
                 if kind == Interest::Monitor {
                     self.server.node.observation.monitors.recount();
                 }
             }
+            Message::Fence { number } => self.trunk.outbox.pass_fence(number),
+            Message::Join { .. } | Message::AwaitFence { .. } => {}
             Message::Open { .. } => self.open(message)?,
             Message::Run { .. } => self.begin_round(message)?,
             Message::Resume { stream } => self.resume(stream),
@@ -172,6 +249,10 @@ impl Inbound {
 
     /// Notifies the peer if this node's role or its map has changed.
     fn announce(&mut self) {
+        if !self.order.is_trunk() {
+            // The trunk announces before each fence.
+            return self.trunk.outbox.fences.raise();
+        }
         let server = &self.server;
         let (role, leadership, cluster) = (server.role(), server.leadership(), server.gate().tag());
         // First, so that a peer which knows a leader also knows the groups.
@@ -194,9 +275,32 @@ impl Inbound {
 
     /// Called before every reply, so that a client sees its change of a user on its own node.
     fn send_catalog(&mut self) {
-        if let Some(encoded) = self.server.node.catalog.catalog_since(&mut self.catalog_version) {
+        if !self.order.is_trunk() {
+            let version = self.server.node.catalog.catalog_version();
+            if std::mem::replace(&mut self.catalog_version, version) != version {
+                self.trunk.outbox.fences.raise();
+            }
+        } else if let Some(encoded) =
+            self.server.node.catalog.catalog_since(&mut self.catalog_version)
+        {
             self.outbox.push(Message::Catalog { encoded: &encoded });
         }
+    }
+
+    fn offer_lanes(&mut self) {
+        let offer = self.trunk.offer();
+        if self.takes_lanes && self.sent_offer.replace(offer) != Some(offer) {
+            self.outbox.push(offer);
+        }
+    }
+
+    /// Notes whether the peer has all replies of this connection. Returns whether that is so for all
+    /// connections of the link.
+    fn settle(&mut self, is_settled: bool) -> bool {
+        let mut unsettled = self.trunk.unsettled.lock();
+        *unsettled += usize::from(std::mem::replace(&mut self.is_settled, is_settled));
+        *unsettled -= usize::from(is_settled);
+        *unsettled == 0
     }
 
     fn send_scripts(&mut self) {
@@ -240,16 +344,15 @@ impl Endpoint for Inbound {
     fn receive(&mut self, bytes: &[u8], now_ms: u64) -> Result<(), LinkError> {
         self.refresh(now_ms)?;
         self.received_ms = now_ms;
-        let mut frames = std::mem::take(&mut self.frames);
-        let handled = frames.receive(bytes, |message| self.handle(message));
-        self.frames = frames;
-        handled
+        self.consume(bytes)
     }
 
     fn poll(&mut self, now_ms: u64) -> Result<u64, LinkError> {
         self.refresh(now_ms)?;
+        self.consume(&[])?;
         if now_ms >= self.heartbeat_ms {
-            (self.heartbeat_ms, self.status) = (now_ms + HEARTBEAT_MS, None);
+            (self.heartbeat_ms, self.status) =
+                (now_ms + heartbeat_interval_ms(self.order.is_trunk()), None);
             let silence = now_ms.saturating_sub(self.received_ms);
             if silence > self.server.node.router.timeout_ms() {
                 return Err(LinkError::Silent);
@@ -257,9 +360,15 @@ impl Endpoint for Inbound {
             if silence > SUSPECT_MS {
                 self.recall_blocked();
             }
+            if !self.order.is_trunk() {
+                self.outbox.push(Message::Joined {});
+            }
         }
-        self.announce();
-        self.send_scripts();
+        if self.order.is_trunk() {
+            self.announce();
+            self.offer_lanes();
+            self.send_scripts();
+        }
         while let Some((_, id)) = self.timers.first().copied().filter(|(at, _)| *at <= now_ms) {
             self.timers.pop_first();
             self.time_out(id);
@@ -283,15 +392,23 @@ impl Endpoint for Inbound {
     }
 
     fn take_output(&mut self, buffer: &mut Vec<u8>) {
+        let fence = self.order.due_fence();
+        if fence.is_some() {
+            // All that would precede a reply on the trunk itself.
+            self.announce();
+            self.send_catalog();
+            self.outbox.release(self.server.commit());
+        }
         self.outbox.take(buffer);
         self.large_replies.send_next(buffer);
         if std::mem::take(&mut self.has_replied)
-            && !self.sent_map.is_empty()
+            && !self.server.groups().routes.load().encoded.is_empty()
             && let Some(sent) = &mut self.sent_marks
         {
             let (name, is_wanted) = (self.server.node_name(), |origin| origin == Origin::Own);
             self.server.node.mesh.prepend_marks(name, (buffer, sent), is_wanted);
         }
+        self.order.finish(buffer, fence);
         if !self.large_replies.is_empty() {
             self.outbox.wake();
         }
@@ -299,9 +416,13 @@ impl Endpoint for Inbound {
 
     fn wind_down(&mut self) -> bool {
         self.recall_blocked();
-        self.streams.values().all(Stream::is_idle)
+        let is_idle = self.streams.values().all(Stream::is_idle)
             && self.outbox.len() == 0
-            && self.large_replies.is_empty()
+            && self.large_replies.is_empty();
+        // The peer stops reading all lanes as soon as one is closed.
+        let has_arrived =
+            self.handled_replies == self.sent_replies || !self.trunk.outbox.has_lanes();
+        self.settle(is_idle && has_arrived)
     }
 }
 
@@ -309,8 +430,14 @@ impl Drop for Inbound {
     fn drop(&mut self) {
         self.outbox.close();
         self.streams.clear();
-        self.server.node.mesh.remove_inbound(self.number);
-        self.server.node.observation.monitors.recount();
+        self.settle(true);
+        if self.is_used {
+            self.server.stats().threads().remove_lane();
+        }
+        if self.order.is_trunk() {
+            self.server.node.mesh.remove_inbound(self.trunk.number);
+            self.server.node.observation.monitors.recount();
+        }
         if !self.held.is_empty() {
             // No other caller would trigger a sync of these writes.
             self.server.engine().sync_soon();

@@ -1,6 +1,7 @@
 //! The two ends of a link between cluster nodes. See [`crate::node::forward`].
 
 pub(crate) mod inbound;
+mod order;
 pub(crate) mod outbound;
 #[cfg(test)]
 mod tests;
@@ -21,6 +22,12 @@ pub const HEARTBEAT_MS: u64 = 100;
 /// replies are no longer awaited, and a follower's tracking clients drop their caches.
 const SUSPECT_MS: u64 = 1000;
 
+/// The time between a connection's heartbeats. Further lanes are many and often idle, so theirs is
+/// longer, but well below `SUSPECT_MS`.
+fn heartbeat_interval_ms(is_trunk: bool) -> u64 {
+    if is_trunk { HEARTBEAT_MS } else { 3 * HEARTBEAT_MS }
+}
+
 /// Sends the map of groups, unless it is still the one in `sent`.
 fn send_map(server: &Server, outbox: &Outbox, sent: &mut Arc<[u8]>) {
     let encoded = &server.groups().routes.load().encoded;
@@ -30,7 +37,7 @@ fn send_map(server: &Server, outbox: &Outbox, sent: &mut Arc<[u8]>) {
     }
 }
 
-/// One end of a link. Times come from [`steady_ms`](crate::base::clock::steady_ms). Dropping it
+/// One end of a lane. Times come from [`steady_ms`](crate::base::clock::steady_ms). Dropping it
 /// closes the link.
 pub trait Endpoint {
     /// Handles bytes from the peer.

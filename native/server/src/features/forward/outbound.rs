@@ -7,10 +7,12 @@ use ferric_commands::notifications::Post;
 use ferric_runtime::random::HashMap;
 use ferric_sharding::Map;
 
-use super::{Endpoint, HEARTBEAT_MS, SUSPECT_MS, send_map};
+use super::order::Order;
+use super::{Endpoint, SUSPECT_MS, heartbeat_interval_ms, send_map};
 use crate::node::buffers::{charge_buffers, charge_client};
 use crate::node::catalog::Catalog;
 use crate::node::catalog::libraries::note_libraries;
+use crate::node::forward::lanes::Lane;
 use crate::node::forward::listeners::{disconnect_listeners, receive_in_order};
 use crate::node::forward::router::Link;
 use crate::node::groups::receive_map;
@@ -18,19 +20,47 @@ use crate::node::opening::Current;
 use crate::node::server::Server;
 use crate::state::forward::inbox::{Arrival, Delivery};
 use crate::state::forward::marks::{Mark, Origin};
+use crate::state::forward::mesh::{Mesh, SentMarks};
 use crate::state::forward::outbox::Outbox;
 use crate::state::forward::wire::{Added, Frames, Message};
 use crate::state::forward::{LinkError, Wake};
 use crate::state::tracking::{Sending, Written};
 
-/// A link that this node has opened to another one.
+/// A lane that clients need, for [`Outbound::lane`].
+pub struct WantedLane {
+    link: Arc<Link>,
+    id: u64,
+    token: u64,
+    index: usize,
+}
+
+impl WantedLane {
+    /// Whether its link has ended.
+    pub fn is_obsolete(&self) -> bool {
+        self.link.outbox.is_closed()
+    }
+}
+
+/// One lane of a link that this node has opened to another one.
 pub struct Outbound {
     server: Current,
+    mesh: Arc<Mesh>,
+    node_name: String,
     link: Arc<Link>,
+    lane: Arc<Lane>,
+    order: Order,
+    /// Clients may be using this lane, so the link ends with it.
+    is_open: bool,
+    /// Of a trunk: how many lanes this node allows, the peer's token for them, and a bit for each
+    /// that [`Outbound::next_lane`] has returned.
+    max_lanes: usize,
+    token: u64,
+    requested: u64,
+    handled_replies: u64,
     /// The link's ID in the inbox and in marks, or 0 if the peer is this node.
     id: u64,
-    /// The version of the marks that the peer has been sent, if it takes them.
-    sent_marks: Option<u64>,
+    /// Set if the peer takes marks.
+    sent_marks: Option<SentMarks>,
     /// When messages last arrived, or the peer last said that it holds none back.
     advanced_ms: u64,
     frames: Frames,
@@ -51,16 +81,65 @@ pub struct Outbound {
 }
 
 impl Outbound {
-    /// Opens a link to the node with this name, which may be this one.
-    pub fn new(server: &Arc<Server>, name: &str, wake: Wake, now_ms: u64) -> Outbound {
+    /// Opens a link to the node with this name, which may be this one. The result is its trunk.
+    pub fn new(
+        server: &Arc<Server>,
+        name: &str,
+        max_lanes: usize,
+        wake: Wake,
+        now_ms: u64,
+    ) -> Outbound {
         let (outbox, is_own) = (Outbox::new(wake), name == server.node_name());
         if !is_own {
             server.node.mesh.add_outbound(&outbox);
         }
+        let link = server.node.router.add(outbox, name, is_own);
+        let id = if is_own { 0 } else { server.node.mesh.inbox().open() };
+        let mut trunk = Outbound::on(server, &link, Arc::clone(link.lanes.trunk()), id, now_ms);
+        trunk.max_lanes = max_lanes;
+        trunk
+    }
+
+    /// Opens a further lane. If it ends before the peer has accepted it, it may be opened again.
+    pub fn lane(server: &Arc<Server>, wanted: &WantedLane, wake: Wake, now_ms: u64) -> Outbound {
+        let lane = Lane::new(wanted.index, Outbox::new(wake));
+        lane.outbox.push(Message::Join { token: wanted.token });
+        let mut outbound = Outbound::on(server, &wanted.link, lane, wanted.id, now_ms);
+        outbound.sent_marks = (!wanted.link.is_own()).then(SentMarks::default);
+        outbound
+    }
+
+    /// Of a trunk: a lane that has to be opened. Each is returned once.
+    pub fn next_lane(&mut self) -> Option<WantedLane> {
+        let missing = self.link.lanes.wanted() & !self.requested;
+        if missing == 0 || !self.order.is_trunk() {
+            return None;
+        }
+        let index = missing.trailing_zeros() as usize;
+        self.requested |= 1 << index;
+        Some(WantedLane { link: Arc::clone(&self.link), id: self.id, token: self.token, index })
+    }
+
+    fn on(
+        server: &Arc<Server>,
+        link: &Arc<Link>,
+        lane: Arc<Lane>,
+        id: u64,
+        now_ms: u64,
+    ) -> Outbound {
         Outbound {
-            link: server.node.router.add(outbox, name, is_own),
             server: server.current(),
-            id: if is_own { 0 } else { server.node.mesh.inbox().open() },
+            mesh: Arc::clone(&server.node.mesh),
+            node_name: server.node_name().to_owned(),
+            link: Arc::clone(link),
+            order: Order::new(&link.outbox, &lane.outbox),
+            is_open: lane.index == 0,
+            lane,
+            max_lanes: 1,
+            token: 0,
+            requested: 0,
+            handled_replies: 0,
+            id,
             sent_marks: None,
             advanced_ms: now_ms,
             frames: Frames::default(),
@@ -79,7 +158,7 @@ impl Outbound {
     /// Makes [`Server::flush_forwarded`] call `flush` instead of waking the link's thread. Only the
     /// first call counts.
     pub fn on_flush(&self, flush: Wake) {
-        let _ = self.link.on_flush.set(flush);
+        let _ = self.lane.on_flush.set(flush);
     }
 
     fn advance(&mut self, server: &Server, arrival: Arrival<'_>) {
@@ -97,15 +176,34 @@ impl Outbound {
             } else {
                 charge_buffers(server, &client);
             }
-        } else if !self.link.streams.lock().contains_key(&stream) {
+        } else if !self.lane.streams.lock().contains_key(&stream) {
             self.parts.remove(&stream);
             return;
         }
         self.parts.entry(stream).or_default().extend_from_slice(bytes);
     }
 
-    fn handle(&mut self, server: &Server, message: Message<'_>) -> Result<(), LinkError> {
-        let sending = || Sending::now(server.config());
+    /// Handles the input up to a fence that has yet to arrive on the trunk.
+    fn consume(&mut self, bytes: &[u8]) -> Result<(), LinkError> {
+        if self.lane.outbox.is_closed() {
+            return Err(LinkError::Ended);
+        }
+        let mut frames = std::mem::take(&mut self.frames);
+        let mut server = None;
+        let handled = frames.receive(bytes, |message| match self.order.admits(&message) {
+            true => self.handle(&mut server, message).map(|()| true),
+            false => Ok(false),
+        });
+        self.frames = frames;
+        handled
+    }
+
+    /// The `server` is looked up when a message first needs it, because that takes a shared lock.
+    fn handle(
+        &mut self,
+        server: &mut Option<Arc<Server>>,
+        message: Message<'_>,
+    ) -> Result<(), LinkError> {
         match message {
             Message::Reply {
                 stream,
@@ -118,9 +216,10 @@ impl Outbound {
                 extra,
                 is_streaming,
             } => {
+                self.handled_replies += 1;
                 let parts = if self.parts.is_empty() { None } else { self.parts.remove(&stream) };
                 // The client may be gone.
-                let Some(slot) = self.link.streams.lock().get(&stream).cloned() else {
+                let Some(slot) = self.lane.streams.lock().get(&stream).cloned() else {
                     return Ok(());
                 };
                 slot.put(stage, |update| {
@@ -139,6 +238,27 @@ impl Outbound {
                     (update.timeout_ms, update.extra) = (timeout_ms, extra.to_vec());
                 });
             }
+            Message::Lanes { token, count, width } => {
+                self.token = token;
+                self.link.lanes.set_spread(self.max_lanes.min(count as usize), width as usize);
+            }
+            Message::Joined {} => {
+                self.is_open = true;
+                self.link.lanes.add(&self.lane);
+            }
+            Message::Fence { number } => self.link.outbox.pass_fence(number),
+            Message::AwaitFence { .. } => {}
+            _ => {
+                *server = server.take().or_else(|| self.server.get());
+                self.handle_for_node(server.as_ref().ok_or(LinkError::Ended)?, message)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn handle_for_node(&mut self, server: &Server, message: Message<'_>) -> Result<(), LinkError> {
+        let sending = || Sending::now(server.config());
+        match message {
             Message::ReplyPart { stream, bytes } => self.add_part(server, stream, bytes),
             Message::Status {
                 role,
@@ -155,7 +275,7 @@ impl Outbound {
                 }
                 self.is_own_group = is_own_cluster && !self.link.is_own();
                 if takes_marks && !self.link.is_own() {
-                    self.sent_marks.get_or_insert(0);
+                    self.sent_marks.get_or_insert_default();
                 }
                 if let Some(count) = next_number.checked_sub(1) {
                     self.advance(server, Arrival::Settled(count));
@@ -225,75 +345,90 @@ impl Outbound {
         }
         Ok(())
     }
+
+    /// The trunk's periodic work. Returns whether the link has to end, because the peer is silent
+    /// and another node leads.
+    fn review_link(&mut self, server: &Server, silence: u64) -> bool {
+        let router = &server.node.router;
+        // The peer's group may not know where this one is.
+        send_map(server, &self.link.outbox, &mut self.sent_map);
+        self.link.has_map.store(!self.sent_map.is_empty(), Relaxed);
+        let is_suspect = silence > SUSPECT_MS;
+        let was_suspect = self.link.is_suspect.swap(is_suspect, Relaxed);
+        let leads = router.is_target(&self.link) || router.is_foreign_target(&self.link);
+        if is_suspect && !was_suspect && leads {
+            // Other clients may be changing keys. Nothing is cached again without a reply.
+            server.tracking().invalidate_all_here(Sending::now(server.config()));
+        }
+        // Other leaders' messages wait for this peer's only as long as commands wait for it.
+        let timeout_ms = if leads { router.timeout_ms() } else { SUSPECT_MS };
+        if self.now_ms.saturating_sub(self.advanced_ms) > timeout_ms {
+            receive_in_order(server, self.id, Arrival::Stalled);
+        }
+        is_suspect && router.has_other_leader(&self.link) && self.link.lanes.has_streams()
+    }
 }
 
 impl Endpoint for Outbound {
     fn receive(&mut self, bytes: &[u8], now_ms: u64) -> Result<(), LinkError> {
         (self.now_ms, self.received_ms) = (now_ms, now_ms);
-        self.link.is_suspect.store(false, Relaxed);
-        let server = self.server.get().ok_or(LinkError::Ended)?;
-        let mut frames = std::mem::take(&mut self.frames);
-        let handled = frames.receive(bytes, |message| self.handle(&server, message));
-        self.frames = frames;
-        handled
+        if self.order.is_trunk() && self.link.is_suspect.load(Relaxed) {
+            self.link.is_suspect.store(false, Relaxed);
+        }
+        self.consume(bytes)
     }
 
     fn poll(&mut self, now_ms: u64) -> Result<u64, LinkError> {
         self.now_ms = now_ms;
+        self.consume(&[])?;
         if now_ms >= self.heartbeat_ms {
-            self.heartbeat_ms = now_ms + HEARTBEAT_MS;
-            let heartbeat = Message::Heartbeat { takes_parts: Added(true), link: Added(self.id) };
-            self.link.outbox.push(heartbeat);
+            self.heartbeat_ms = now_ms + heartbeat_interval_ms(self.order.is_trunk());
+            self.lane.outbox.push(Message::Heartbeat {
+                takes_parts: Added(true),
+                link: Added(self.id),
+                takes_lanes: Added(self.max_lanes > 1),
+                replies: Added(self.handled_replies),
+            });
             let server = self.server.get().ok_or(LinkError::Ended)?;
-            let (router, silence) = (&server.node.router, now_ms.saturating_sub(self.received_ms));
-            // The peer's group may not know where this one is.
-            send_map(&server, &self.link.outbox, &mut self.sent_map);
-            let is_suspect = silence > SUSPECT_MS;
-            let was_suspect = self.link.is_suspect.swap(is_suspect, Relaxed);
-            let leads = || {
-                router.target().is_some_and(|it| Arc::ptr_eq(&it, &self.link))
-                    || router.is_foreign_target(&self.link)
-            };
-            if is_suspect && !was_suspect && leads() {
-                // Other clients may be changing keys. Nothing is cached again without a reply.
-                server.tracking().invalidate_all_here(Sending::now(server.config()));
-            }
-            // Other leaders' messages wait for this peer's only as long as commands wait for it.
-            let timeout_ms = if leads() { router.timeout_ms() } else { SUSPECT_MS };
-            if now_ms.saturating_sub(self.advanced_ms) > timeout_ms {
-                receive_in_order(&server, self.id, Arrival::Stalled);
-            }
-            let is_superseded = is_suspect
-                && router.has_other_leader(&self.link)
-                && !self.link.streams.lock().is_empty();
-            self.is_silent = is_superseded || silence > router.timeout_ms();
+            let silence = now_ms.saturating_sub(self.received_ms);
+            let is_superseded = self.order.is_trunk() && self.review_link(&server, silence);
+            self.is_silent = is_superseded || silence > server.node.router.timeout_ms();
         }
         if self.is_silent { Err(LinkError::Silent) } else { Ok(self.heartbeat_ms - now_ms) }
     }
 
     fn take_output(&mut self, buffer: &mut Vec<u8>) {
-        self.link.outbox.take(buffer);
+        let fence = self.order.due_fence();
+        self.lane.outbox.take(buffer);
+        if !self.is_open {
+            // Nothing may precede `Join`, or the peer would take this for a new link.
+            return;
+        }
         // Without a map there is one leader, whose links keep the order by themselves.
         if let Some(sent) = &mut self.sent_marks
             && !buffer.is_empty()
-            && !self.sent_map.is_empty()
-            && let Some(server) = self.server.get()
+            && self.link.has_map.load(Relaxed)
         {
             let is_wanted = |origin| origin != Origin::Link(self.id);
-            server.node.mesh.prepend_marks(server.node_name(), (buffer, sent), is_wanted);
+            self.mesh.prepend_marks(&self.node_name, (buffer, sent), is_wanted);
         }
+        self.order.finish(buffer, fence);
     }
 }
 
 impl Drop for Outbound {
     fn drop(&mut self) {
-        let silent_since = self.is_silent.then_some(self.received_ms);
-        match self.server.get() {
-            Some(server) => {
-                server.end_link(&self.link, silent_since, self.now_ms);
-                receive_in_order(&server, self.id, Arrival::Closed);
-            }
-            None => self.link.end(),
+        if !self.is_open {
+            return;
+        }
+        let server = self.server.get();
+        if let Some(server) = &server {
+            server.end_link(&self.link, self.is_silent.then_some(self.received_ms), self.now_ms);
+        }
+        self.link.outbox.close();
+        self.lane.fail_rounds();
+        if let Some(server) = server.filter(|_| self.order.is_trunk()) {
+            receive_in_order(&server, self.id, Arrival::Closed);
         }
     }
 }

@@ -102,6 +102,11 @@ impl State {
         Some(catalog.encode())
     }
 
+    /// Changes whenever a catalog is installed.
+    pub(crate) fn catalog_version(&self) -> u64 {
+        self.version.load(SeqCst)
+    }
+
     /// The revision of the installed catalog, or 0.
     pub(crate) fn catalog_revision(&self) -> u64 {
         self.installed.lock().as_ref().map_or(0, |catalog| catalog.header.revision)

@@ -11,11 +11,12 @@
 //! Every node keeps a link to every other one, and announces its role on the links that it accepts.
 //! A client has one *round* of commands in flight. A command is sent again only if the leader has
 //! declined it or it changes nothing, so a write runs at most once. With several groups, a round can
-//! be [scattered](scatter) over their leaders.
+//! be [scattered](scatter) over their leaders. Under load, a link has several [lanes].
 
 mod calls;
 pub(crate) mod drain;
 mod introduction;
+pub(crate) mod lanes;
 pub(crate) mod listeners;
 pub(crate) mod login;
 pub(crate) mod merge;

@@ -265,7 +265,7 @@ fn continue_round(session: &mut Session, stage: Option<Stage>, extra: Vec<u8>) -
     let forward = &mut session.forward;
     match (stage, &forward.stream) {
         (Some(Stage::Paused), Some(stream)) => {
-            stream.link.outbox.send(Message::Resume { stream: id })
+            stream.lane.outbox.send(Message::Resume { stream: id })
         }
         (Some(Stage::Blocked), Some(stream)) => {
             forward.unblock.take().map(|with_error| stream.link.unblock(id, with_error));

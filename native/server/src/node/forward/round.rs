@@ -1,7 +1,7 @@
 //! A session's forwarding state, and its current round.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use ferric_commands::Args;
 use ferric_commands::table::CommandEntry;
@@ -11,6 +11,7 @@ use ferric_sharding::GroupId;
 
 use super::has_effects;
 use super::login::UnverifiedLogin;
+use super::router::Link;
 use super::scatter::Scatter;
 use super::slot::Slot;
 use super::streams::{SeenLeader, Stream};
@@ -169,6 +170,11 @@ pub(crate) struct Forward {
     pub(super) stream: Option<Stream>,
     /// Idle streams to the leaders of other groups.
     pub(super) parked: Vec<Stream>,
+    /// The index of the event loop that serves the client.
+    pub(super) event_loop: usize,
+    /// The lane that the client has last used on each link. Its next stream begins there, so that it
+    /// cannot overtake the end of the previous one.
+    pub(super) last_lanes: Vec<(Weak<Link>, usize)>,
     pub(super) round: Round,
 }
 

@@ -4,14 +4,14 @@
 //! repaired or replaced.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use ferric_runtime::random::HashMap;
 use ferric_runtime::sync::Mutex;
 
 use super::calls::Calls;
+use super::lanes::{self, Lane, Lanes};
 use super::listeners::{disconnect_for_group, disconnect_listeners, review_shard_channels};
 use super::slot::Slot;
 use super::targets::{Demand, Targets};
@@ -19,9 +19,8 @@ use crate::node::catalog::pushed::install_from_leader;
 use crate::node::catalog::{Catalog, PeerLibraries};
 use crate::node::groups::review_groups;
 use crate::node::server::Server;
-use crate::state::forward::Wake;
 use crate::state::forward::outbox::Outbox;
-use crate::state::forward::wire::{Message, Role, Stage};
+use crate::state::forward::wire::{Message, Role};
 use crate::state::tracking::Sending;
 
 /// How many of the latest drained leaderships are remembered.
@@ -29,9 +28,9 @@ const MAX_DRAINED: usize = 64;
 
 /// A link that this node has opened.
 pub(crate) struct Link {
+    /// The trunk's.
     pub(crate) outbox: Arc<Outbox>,
-    /// By client ID.
-    pub(crate) streams: Mutex<HashMap<u64, Arc<Slot>>>,
+    pub(crate) lanes: Lanes,
     /// The leadership ID that the peer has announced last.
     leadership: AtomicU64,
     /// The peer's name.
@@ -40,9 +39,9 @@ pub(crate) struct Link {
     leads: AtomicBool,
     /// The peer has been silent for a while.
     pub(crate) is_suspect: AtomicBool,
+    /// The peer has been sent a map of groups.
+    pub(crate) has_map: AtomicBool,
     pub(crate) libraries: Mutex<PeerLibraries>,
-    /// Replaces waking the link's thread in [`Server::flush_forwarded`].
-    pub(crate) on_flush: OnceLock<Wake>,
 }
 
 impl Link {
@@ -66,10 +65,11 @@ impl Link {
 
     /// Ends a client's wait for a key. False if it does not wait.
     pub(super) fn unblock(&self, stream: u64, with_error: bool) -> bool {
-        let is_blocked =
-            self.streams.lock().get(&stream).is_some_and(|slot| slot.note_unblock(with_error));
+        let is_blocked = self.lanes.iter().any(|lane| {
+            lane.streams.lock().get(&stream).is_some_and(|slot| slot.note_unblock(with_error))
+        });
         if is_blocked {
-            self.outbox.send(Message::Unblock { stream, with_error });
+            self.outbox.send_ordered(Message::Unblock { stream, with_error });
         }
         is_blocked
     }
@@ -160,18 +160,18 @@ impl Router {
     }
 
     pub(crate) fn add(&self, outbox: Arc<Outbox>, name: &str, is_own: bool) -> Arc<Link> {
-        let (streams, leadership, leads, is_suspect, libraries) = Default::default();
+        let (leadership, leads, is_suspect, libraries) = Default::default();
         let name = name.to_owned();
         let link = Arc::new(Link {
+            lanes: Lanes::new(Arc::clone(&outbox)),
             outbox,
-            streams,
             leadership,
             name,
             is_own,
             leads,
             is_suspect,
+            has_map: AtomicBool::new(false),
             libraries,
-            on_flush: OnceLock::new(),
         });
         let peer = Peer { link: Arc::clone(&link), leads: false, cluster: 0, catalog: None };
         self.state.lock().peers.push(peer);
@@ -223,7 +223,7 @@ impl Router {
         state.leadership.is_some()
             && !link.is_own
             && !self.is_foreign_target(link)
-            && self.target.load().as_ref().is_none_or(|it| !Arc::ptr_eq(it, link))
+            && !self.is_target(link)
     }
 
     /// Whether everything that was acknowledged under a leadership is known to be committed.
@@ -234,6 +234,11 @@ impl Router {
     /// The link to the leader.
     pub(crate) fn target(&self) -> Option<Arc<Link>> {
         self.target.load_full()
+    }
+
+    /// Whether this is the link to the leader. Writes nothing that threads share.
+    pub(crate) fn is_target(&self, link: &Arc<Link>) -> bool {
+        self.target.load().as_ref().is_some_and(|it| Arc::ptr_eq(it, link))
     }
 
     fn links(&self) -> Vec<Arc<Link>> {
@@ -247,8 +252,8 @@ impl Router {
 
     /// How many clients wait for a key on another node.
     pub(crate) fn blocked_clients(&self) -> usize {
-        let count = |link: &Link| link.streams.lock().values().filter(|it| it.is_blocked()).count();
-        self.links().iter().map(|link| count(link)).sum()
+        let count = |lane: &Lane| lane.streams.lock().values().filter(|it| it.is_blocked()).count();
+        self.links().iter().flat_map(|link| link.lanes.iter()).map(|lane| count(lane)).sum()
     }
 }
 
@@ -265,22 +270,14 @@ impl Server {
         self.node.router.timeout_ms() != 0 && self.gate().is_finalized()
     }
 
-    /// Sends the commands that sessions [with their own thread] have queued for the leader. One
+    /// Sends the commands that sessions [with their own thread] have queued on this thread. One
     /// call after many clients makes one write of them all.
     ///
     /// [with their own thread]: crate::Session::set_own_thread
     #[inline]
     pub fn flush_forwarded(&self) {
-        let router = &self.node.router;
-        if router.timeout_ms() == 0 {
-            return;
-        }
-        let (own, foreign) =
-            ([router.target.load(), router.own_link.load()], router.foreign.load());
-        // The node's own part comes last, because it is executed here while the others travel.
-        let links = foreign.iter().map(|(_, link)| link).chain(own.iter().flat_map(|it| it.iter()));
-        for link in links.filter(|link| link.outbox.len() > 0) {
-            link.on_flush.get().map_or_else(|| link.outbox.wake(), |flush| flush());
+        if self.node.router.timeout_ms() != 0 {
+            lanes::flush();
         }
     }
 
@@ -335,8 +332,7 @@ impl Server {
             self.tracking().invalidate_all_here(Sending::now(self.config()));
         }
         if has_changed {
-            // Commands may still wait on the old link for `flush_forwarded`.
-            router.target.swap(link).inspect(|before| before.outbox.wake());
+            router.target.store(link);
         }
         let is_cut_off = if leadership.is_some() {
             (state.leaderless_since, state.elected_since, state.is_down) = (None, None, false);
@@ -377,12 +373,11 @@ impl Server {
         !self.can_reach_leader() && self.node.router.state.lock().is_down
     }
 
-    /// Fails the rounds that are in flight on a link.
+    /// Stops routing commands to a link.
     pub(crate) fn end_link(&self, link: &Arc<Link>, silent_since: Option<u64>, now_ms: u64) {
         self.node.mesh.remove_outbound(&link.outbox);
         self.node.router.remove(link, silent_since);
         self.review_leader(now_ms);
-        link.end();
     }
 }
 
@@ -391,14 +386,5 @@ fn disconnect_discovery_clients(server: &Server) {
         if server.node.discovery.service_of(&client.peer).rediscovers_on_close() {
             client.dismiss();
         }
-    }
-}
-
-impl Link {
-    pub(crate) fn end(&self) {
-        // Close first, so that a round is either refused by the outbox or found below.
-        self.outbox.close();
-        let streams = std::mem::take(&mut *self.streams.lock());
-        streams.values().for_each(|slot| slot.put(Stage::Lost, |_| {}));
     }
 }

@@ -218,7 +218,7 @@ impl Scatter {
         let resumed = if self.unsent.is_empty() { 1 } else { self.legs.len() };
         for leg in self.legs.iter_mut().take(resumed) {
             if std::mem::take(&mut leg.is_paused) {
-                leg.stream.link.outbox.send(Message::Resume { stream: session.id() });
+                leg.stream.lane.outbox.send(Message::Resume { stream: session.id() });
             }
         }
         session.forward.held = self.legs.first().map(|leg| Arc::clone(&leg.stream.slot));

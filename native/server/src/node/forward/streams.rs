@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ferric_resp::Protocol;
 use ferric_sharding::GroupId;
 
+use super::lanes::Lane;
 use super::round::{Forward, Phase, Purpose, Question, time_until};
 use super::router::Link;
 use super::scatter::Scatter;
@@ -25,14 +26,21 @@ struct Mirrored {
 pub(super) struct Stream {
     pub id: u64,
     pub link: Arc<Link>,
+    pub lane: Arc<Lane>,
     pub slot: Arc<Slot>,
+    /// The leader expects the next round on any lane.
+    may_move: bool,
     mirrored: Option<Mirrored>,
 }
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        self.link.streams.lock().remove(&self.id);
-        self.link.outbox.send(Message::Close { stream: self.id });
+        if self.slot.is_blocked() {
+            // Otherwise a later push on another lane could still be popped for this client.
+            self.link.unblock(self.id, false);
+        }
+        self.lane.streams.lock().remove(&self.id);
+        self.lane.outbox.send(Message::Close { stream: self.id });
     }
 }
 
@@ -49,6 +57,29 @@ impl Forward {
     /// The sessions on other nodes have to be updated before their next round.
     pub(crate) fn outdate(&mut self) {
         self.stream.iter_mut().chain(&mut self.parked).for_each(|stream| stream.mirrored = None);
+    }
+
+    /// The link of the current stream.
+    pub(crate) fn link(&self) -> Option<&Arc<Link>> {
+        self.stream.as_ref().map(|stream| &stream.link)
+    }
+
+    /// Moves a stream to the lane on which it belongs, if the leader expects that.
+    #[inline]
+    fn change_lane(&mut self, stream: &mut Stream) {
+        if stream.may_move
+            && let Some(lane) = stream.link.lanes.choose(self.event_loop, stream.id)
+        {
+            stream.lane.streams.lock().remove(&stream.id);
+            stream.lane = Arc::clone(lane);
+            self.enter_lane(stream);
+        }
+    }
+
+    fn enter_lane(&mut self, Stream { id, link, lane, slot, .. }: &Stream) {
+        lane.streams.lock().insert(*id, Arc::clone(slot));
+        self.last_lanes.retain(|(it, _)| it.strong_count() > 0 && it.as_ptr() != Arc::as_ptr(link));
+        self.last_lanes.push((Arc::downgrade(link), lane.index));
     }
 
     /// Ends the session on another node, if there is one.
@@ -94,6 +125,11 @@ impl Forward {
 }
 
 impl Session {
+    /// Notes which event loop serves the client. Each forwards commands on its own connections.
+    pub fn set_event_loop(&mut self, index: usize) {
+        self.forward.event_loop = index;
+    }
+
     /// Notes under which leadership a group runs the next command. Returns false if the connection
     /// has to be closed.
     #[inline]
@@ -133,12 +169,21 @@ impl Session {
         let (id, Forward { stream, parked, .. }) = (self.id(), &mut self.forward);
         parked.extend(stream.take());
         if let Some(at) = parked.iter().position(|stream| Arc::ptr_eq(&stream.link, &link)) {
-            return parked.swap_remove(at);
+            let mut stream = parked.swap_remove(at);
+            self.forward.change_lane(&mut stream);
+            return stream;
         }
         parked.retain(|stream| stream.link.leads());
-        let slot = Arc::<Slot>::default();
-        link.streams.lock().insert(id, Arc::clone(&slot));
-        Stream { id, link, slot, mirrored: None }
+        let last = self.forward.last_lanes.iter().find(|(it, _)| it.as_ptr() == Arc::as_ptr(&link));
+        let lane = match last {
+            Some((_, index)) => link.lanes.get(*index),
+            None => link.lanes.choose(self.forward.event_loop, id),
+        };
+        let lane = Arc::clone(lane.unwrap_or(link.lanes.trunk()));
+        let stream =
+            Stream { id, link, lane, slot: Arc::default(), may_move: false, mirrored: None };
+        self.forward.enter_lane(&stream);
+        stream
     }
 
     /// Sends the round that has begun. Unless `wakes`, it waits for [`Server::flush_forwarded`].
@@ -151,6 +196,7 @@ impl Session {
             scatter.begin(server, self, wakes);
             self.forward.round.scatter = Some(scatter);
         } else if let Some(mut stream) = self.forward.stream.take() {
+            self.forward.change_lane(&mut stream);
             let commands = (&self.forward.round.bytes[..], self.forward.epoch);
             self.run_on(server, &mut stream, commands, (wakes, takes_streams));
             self.forward.stream = Some(stream);
@@ -167,7 +213,9 @@ impl Session {
     ) {
         self.mirror(server, stream);
         let round = &self.forward.round;
-        let is_sent = stream.link.outbox.push(Message::Run {
+        let chosen = stream.link.lanes.choose(self.forward.event_loop, stream.id);
+        stream.may_move = chosen.is_some_and(|lane| !Arc::ptr_eq(lane, &stream.lane));
+        let is_sent = stream.lane.outbox.push(Message::Run {
             stream: stream.id,
             is_transaction: round.purpose == Purpose::Question(Question::Transaction),
             is_login: round.purpose == Purpose::Question(Question::Login),
@@ -178,11 +226,14 @@ impl Session {
             takes_streams: Added(takes_streams && round.purpose == Purpose::Commands),
             epoch: Added(epoch),
             is_per_group: Added(self.is_per_group()),
+            leaves_lane: Added(stream.may_move),
         });
         if !is_sent {
             stream.slot.put(Stage::Declined, |update| update.extra = commands.to_vec());
         } else if wakes {
-            stream.link.outbox.wake();
+            stream.lane.outbox.wake();
+        } else {
+            stream.lane.flush_later();
         }
     }
 
@@ -197,7 +248,7 @@ impl Session {
         }
         stream.mirrored = Some(Mirrored { account: Arc::clone(account), settings });
         let peer = self.peer();
-        stream.link.outbox.push(Message::Open {
+        stream.lane.outbox.push(Message::Open {
             stream: stream.id,
             address: peer.address.as_bytes(),
             local: peer.local.as_bytes(),

@@ -219,7 +219,7 @@ impl Server {
             let leader = peers.iter().rfind(|it| it.leads && it.cluster == group.cluster);
             let link = leader.map(|peer| &peer.link);
             let is_used = |name: &str| {
-                peers.iter().any(|it| it.link.name == name && !it.link.streams.lock().is_empty())
+                peers.iter().any(|it| it.link.name == name && it.link.lanes.has_streams())
             };
             let need = demand.groups.entry(group.id()).or_default();
             let Hearing { is_lost, has_resumed } = need.note_link(link, timeout_ms, now_ms);
@@ -247,8 +247,6 @@ impl Server {
         let has_changed = !before.iter().map(identity).eq(targets.iter().map(identity));
         if has_changed {
             router.foreign.store(Arc::new(targets));
-            // Commands may still wait on the old links for `flush_forwarded`.
-            before.iter().for_each(|(_, link)| link.outbox.wake());
         }
         let epochs = routes.map.groups().iter().map(|group| group.epoch).sum();
         (has_changed | (std::mem::replace(&mut demand.epochs, epochs) != epochs), hearing)

@@ -72,6 +72,7 @@ pub(crate) fn of(parameter: &str) -> Option<Binding> {
         }
         "busy-reply-threshold" => atomic!(busy_threshold),
         "client-query-buffer-limit" => atomic!(max_query),
+        "spread-clients" => limit!(tunables.spreads_always),
         "maxclients" => atomic!(max_clients),
         "tracking-table-max-keys" => atomic!(max_tracked),
 

@@ -31,6 +31,8 @@ pub struct Tunables {
     /// Memory limit of all clients together, in bytes; 0 = no limit; negative: that percentage of
     /// the memory budget.
     pub clients_memory: Limit,
+    /// 1 if clients are spread over all event loops whatever the load.
+    pub spreads_always: Limit,
     /// Maximum staleness of a follower's reads in milliseconds; 0 = linearizable.
     pub read_staleness_ms: Limit,
     /// Writes are refused with fewer good replicas; 0 = never.

@@ -71,6 +71,15 @@ pub(crate) struct Mesh {
     marks: Mutex<Marks>,
     /// This node has published since it last noted its own marks.
     has_published: AtomicBool,
+    /// Incremented after either has changed, so that links take the lock only then.
+    mark_changes: AtomicU64,
+}
+
+/// How far a connection's peer knows this node's marks.
+#[derive(Default)]
+pub(crate) struct SentMarks {
+    version: u64,
+    changes: u64,
 }
 
 #[derive(Default)]
@@ -132,7 +141,7 @@ impl Mesh {
         let before = own.counts[kind as usize].get(name).copied().unwrap_or(0);
         let count = before.saturating_add_signed(change);
         set(&mut own.counts, kind, name, count);
-        own.outboxes.iter().for_each(|it| it.send(Message::Interest { kind, name, count }));
+        own.outboxes.iter().for_each(|it| it.send_ordered(Message::Interest { kind, name, count }));
     }
 
     /// Whether any client of this node waits for notifications.
@@ -222,11 +231,16 @@ impl Mesh {
             let receivers = peer.receivers(post);
             if receivers > 0 {
                 peer.outbox.publish(post, hold);
-                self.has_published.store(true, Ordering::Release);
+                self.note_published();
             }
             total += receivers as usize;
         }
         total
+    }
+
+    fn note_published(&self) {
+        self.has_published.store(true, Ordering::Release);
+        self.mark_changes.fetch_add(1, Ordering::Release);
     }
 
     pub(crate) fn inbox(&self) -> &Inbox {
@@ -237,7 +251,9 @@ impl Mesh {
     pub(crate) fn hold_own(&self, post: Post<'_>, hold: Option<Hold<'_>>) -> bool {
         let position = hold.map(|hold| hold.position);
         let is_held = self.inbox.hold_own(Delivery { post, is_foreign: false, position });
-        self.has_published.fetch_or(is_held, Ordering::Release);
+        if is_held {
+            self.note_published();
+        }
         is_held
     }
 
@@ -254,15 +270,20 @@ impl Mesh {
     /// Keeps a mark that came with replies, to send it ahead of later commands.
     pub(crate) fn keep_mark(&self, mark: Mark<'_>, origin: Origin) {
         self.marks.lock().note(mark, origin);
+        self.mark_changes.fetch_add(1, Ordering::Release);
     }
 
-    /// Puts the wanted marks ahead of a link's output, if they are newer than the version `sent`.
+    /// Puts the wanted marks ahead of a link's output, if they are newer than those `sent`.
     pub(crate) fn prepend_marks(
         &self,
         own_name: &str,
-        (output, sent): (&mut Vec<u8>, &mut u64),
+        (output, sent): (&mut Vec<u8>, &mut SentMarks),
         is_wanted: impl Fn(Origin) -> bool,
     ) {
+        let changes = self.mark_changes.load(Ordering::Acquire);
+        if std::mem::replace(&mut sent.changes, changes) == changes {
+            return;
+        }
         let mut marks = self.marks.lock();
         if self.has_published.swap(false, Ordering::AcqRel) {
             let mut note = |name: &str, (link, count)| {
@@ -273,7 +294,7 @@ impl Mesh {
                 peer.outbox.mark().into_iter().for_each(|mark| note(&peer.name, mark));
             }
         }
-        let encoded = marks.encode_since(sent, is_wanted);
+        let encoded = marks.encode_since(&mut sent.version, is_wanted);
         drop(marks);
         if !encoded.is_empty() {
             output.splice(..0, encoded);
@@ -313,7 +334,10 @@ impl Mesh {
     }
 
     pub(crate) fn flush_scripts(&self) {
-        self.peers.read().iter().for_each(|peer| peer.outbox.send(Message::ScriptsFlushed {}));
+        self.peers
+            .read()
+            .iter()
+            .for_each(|peer| peer.outbox.send_ordered(Message::ScriptsFlushed {}));
     }
 
     /// Wakes the inbound links, so that peers learn of a changed role or catalog at once.

@@ -1,12 +1,14 @@
 //! The messages between cluster nodes, and their queues. See [`crate::node::forward`].
 
+pub(crate) mod fence;
 pub(crate) mod inbox;
 pub(crate) mod marks;
 pub(crate) mod mesh;
 pub(crate) mod outbox;
 pub(crate) mod wire;
 
-use std::sync::Arc;
+// The model checker gives `fence` its own atomics under this name.
+use std::sync::{Arc, atomic};
 
 /// Asks for a call of `Endpoint::poll`. It is called while locks are held, so it must not wait.
 pub type Wake = Arc<dyn Fn() + Send + Sync>;

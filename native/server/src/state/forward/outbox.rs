@@ -1,13 +1,14 @@
-//! A link's send buffer, to which any thread may append.
+//! A connection's send buffer, to which any thread may append.
 //!
 //! Commands and replies are bounded per client, by its one round and the leader's window.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use ferric_commands::notifications::Post;
 use ferric_runtime::sync::{Mutex, MutexGuard};
 
 use super::Wake;
+use super::fence::{FenceWaiter, Fences};
 use super::wire::{Added, KEPT_BYTES, Message};
 use crate::state::uncommitted::{Commit, HeldQueue, Hold, Holder};
 
@@ -19,6 +20,10 @@ const MAX_REQUIRED_LINKS: usize = 256;
 pub(crate) struct Outbox {
     state: Mutex<State>,
     wake: Wake,
+    /// Of a trunk: the outboxes of the link's further lanes. Locked before any `state`.
+    lanes: Mutex<Vec<Weak<Outbox>>>,
+    pub(crate) fences: Fences,
+    pub(crate) fence_waiter: FenceWaiter,
 }
 
 #[derive(Default)]
@@ -39,13 +44,17 @@ struct State {
 }
 
 impl State {
-    fn release(&mut self, commit: Commit) {
+    fn release(&mut self, commit: Commit, fences: &Fences) {
+        let before = self.held.len();
         while let Some((message, is_to_be_sent)) = self.held.pop(commit) {
             self.held_bytes -= message.len();
             if is_to_be_sent {
                 self.bytes.extend_from_slice(&message);
                 self.notification_bytes += message.len();
             }
+        }
+        if self.held.len() < before {
+            fences.note_queue(!self.held.is_empty());
         }
     }
 
@@ -82,7 +91,7 @@ impl State {
 impl Holder for Outbox {
     fn release_registered(&self, commit: Commit) -> bool {
         let mut state = self.state.lock();
-        state.release(commit);
+        state.release(commit, &self.fences);
         let stays = state.held.stays_registered();
         drop(state);
         self.wake();
@@ -92,7 +101,37 @@ impl Holder for Outbox {
 
 impl Outbox {
     pub(crate) fn new(wake: Wake) -> Arc<Outbox> {
-        Arc::new(Outbox { state: Mutex::default(), wake })
+        Arc::new(Outbox {
+            state: Mutex::default(),
+            wake,
+            lanes: Mutex::default(),
+            fences: Fences::default(),
+            fence_waiter: FenceWaiter::default(),
+        })
+    }
+
+    /// Adds a further lane to this trunk, with which it is closed.
+    pub(crate) fn add_lane(&self, lane: &Arc<Outbox>) {
+        let mut lanes = self.lanes.lock();
+        lanes.retain(|lane| lane.strong_count() > 0);
+        lanes.push(Arc::downgrade(lane));
+        if self.is_closed() {
+            lane.close();
+        }
+    }
+
+    pub(crate) fn has_lanes(&self) -> bool {
+        !self.lanes.lock().is_empty()
+    }
+
+    /// Lets the lanes continue that await this fence from the peer.
+    pub(crate) fn pass_fence(&self, number: u64) {
+        self.fences.pass(number);
+        for lane in self.lanes.lock().iter().filter_map(Weak::upgrade) {
+            if lane.fence_waiter.take() {
+                lane.wake();
+            }
+        }
     }
 
     /// Adds a message without waking the link's thread. False if the link is closed.
@@ -109,9 +148,17 @@ impl Outbox {
         self.wake();
     }
 
+    /// Sends a message on a trunk, ahead of whatever any lane sends later.
+    pub(crate) fn send_ordered(&self, message: Message<'_>) {
+        self.push(message);
+        self.fences.raise();
+        self.wake();
+    }
+
     /// Sends an unsolicited message. Its source gets no backpressure, so it may be dropped.
     pub(super) fn notify(&self, message: Message<'_>) {
         self.state.lock().add(message);
+        self.fences.raise();
         self.wake();
     }
 
@@ -137,6 +184,7 @@ impl Outbox {
 
     fn finish_adding(self: &Arc<Outbox>, state: MutexGuard<'_, State>, hold: Option<Hold<'_>>) {
         let has_output = state.held.is_empty() || state.has_overflowed;
+        self.fences.note_queue(!state.held.is_empty());
         drop(state);
         if let Some(hold) = hold {
             hold.register(Arc::clone(self) as _);
@@ -179,7 +227,7 @@ impl Outbox {
 
     /// Puts the notifications that are committed ahead of the replies that follow.
     pub(crate) fn release(&self, commit: Commit) {
-        self.state.lock().release(commit);
+        self.state.lock().release(commit, &self.fences);
     }
 
     pub(crate) fn wake(&self) {
@@ -204,6 +252,7 @@ impl Outbox {
 
     pub(crate) fn close(&self) {
         *self.state.lock() = State { is_closed: true, ..State::default() };
+        self.lanes.lock().iter().filter_map(Weak::upgrade).for_each(|lane| lane.close());
         self.wake();
     }
 

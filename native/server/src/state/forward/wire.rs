@@ -150,8 +150,9 @@ macro_rules! messages {
 
 messages! {
     /// From the entry node, like all messages with a tag below 32. `link` is the ID by which marks
-    /// name this link, or 0 if the entry node takes none.
-    1 Heartbeat { takes_parts: Added, link: Added<u64> }
+    /// name this link, or 0 if the entry node takes none. `replies` counts each `Reply` that it has
+    /// handled on this connection.
+    1 Heartbeat { takes_parts: Added, link: Added<u64>, takes_lanes: Added, replies: Added<u64> }
     /// The current number of the entry node's clients with this interest.
     2 Interest { kind: Interest, name: &'a [u8], count: u64 }
     /// Opens a stream, or updates its session.
@@ -163,11 +164,12 @@ messages! {
     }
     /// Begins a round. A transaction comes without its MULTI. With `takes_streams`, a `Reply` may
     /// end inside a reply. A command for a whole group runs only in the group's `epoch`, and
-    /// `is_per_group` says that the client means only this group.
+    /// `is_per_group` says that the client means only this group. With `leaves_lane`, the stream's
+    /// next round may come on any lane.
     4 Run {
         stream: u64, is_transaction: bool, is_login: bool, watch: RemoteWatch, timeout_ms: u64,
         since_us: u64, commands: &'a [u8], takes_streams: Added, epoch: Added<u64>,
-        is_per_group: Added
+        is_per_group: Added, leaves_lane: Added
     }
     /// The client has taken its replies.
     5 Resume { stream: u64 }
@@ -182,6 +184,12 @@ messages! {
     9 Mark { receiver: &'a [u8], link: u64, count: u64 }
     /// Asks a leader that has announced function libraries for them.
     10 GetLibraries {}
+    /// The first message of a further lane, with the token from `Lanes`.
+    11 Join { token: u64 }
+    /// In both directions, on a trunk that has further lanes: see [`super::fence`].
+    12 Fence { number: u64 }
+    /// In both directions, on a further lane: what follows is handled after this `Fence`.
+    13 AwaitFence { number: u64 }
 
     /// Also serves as the heartbeat. The leadership ID changes each time a node becomes leader.
     /// `cluster` is the tag of the sender's cluster.
@@ -222,18 +230,23 @@ messages! {
     43 After { link: u64, count: u64 }
     /// The function libraries in Redis's serialization format, in answer to `GetLibraries`.
     44 Libraries { digest: u64, texts: &'a [u8] }
+    /// For a peer that `takes_lanes`: it may use `count` lanes, and `width` for each event loop.
+    45 Lanes { token: u64, count: u64, width: u64 }
+    /// Accepts a further lane, and serves as its heartbeat.
+    46 Joined {}
 }
 
-/// Received bytes that do not make a whole frame yet.
+/// Received bytes that do not make a whole frame yet, or wait for a fence.
 #[derive(Default)]
 pub(crate) struct Frames(Vec<u8>);
 
 impl Frames {
-    /// Adds `bytes`, and passes every message that is complete to `handle`.
+    /// Adds `bytes`, and passes every message that is complete to `handle`. If that returns false,
+    /// the next call begins with the same message.
     pub(crate) fn receive(
         &mut self,
         bytes: &[u8],
-        mut handle: impl FnMut(Message<'_>) -> Result<(), LinkError>,
+        mut handle: impl FnMut(Message<'_>) -> Result<bool, LinkError>,
     ) -> Result<(), LinkError> {
         if self.0.is_empty() {
             let used = each(bytes, &mut handle)?;
@@ -253,18 +266,26 @@ impl Frames {
 /// Handles each complete frame, and returns the number of bytes consumed.
 fn each(
     bytes: &[u8],
-    handle: &mut impl FnMut(Message<'_>) -> Result<(), LinkError>,
+    handle: &mut impl FnMut(Message<'_>) -> Result<bool, LinkError>,
 ) -> Result<usize, LinkError> {
     let mut rest = bytes;
-    while let Some((header, after)) = rest.split_first_chunk::<HEADER_BYTES>() {
-        let mut len = [0; 8];
-        len[..HEADER_BYTES].copy_from_slice(header);
-        let len = usize::try_from(u64::from_le_bytes(len)).map_err(|_| LinkError::Malformed)?;
-        let Some((body, after)) = after.split_at_checked(len) else { break };
-        handle(Message::decode(body).ok_or(LinkError::Malformed)?)?;
+    while let Some((message, after)) = first_message(rest)?
+        && handle(message)?
+    {
         rest = after;
     }
     Ok(bytes.len() - rest.len())
+}
+
+/// The first message and the bytes after it, unless its frame is incomplete.
+#[inline]
+pub(crate) fn first_message(bytes: &[u8]) -> Result<Option<(Message<'_>, &[u8])>, LinkError> {
+    let Some((header, after)) = bytes.split_first_chunk::<HEADER_BYTES>() else { return Ok(None) };
+    let mut len = [0; 8];
+    len[..HEADER_BYTES].copy_from_slice(header);
+    let len = usize::try_from(u64::from_le_bytes(len)).map_err(|_| LinkError::Malformed)?;
+    let Some((body, after)) = after.split_at_checked(len) else { return Ok(None) };
+    Ok(Some((Message::decode(body).ok_or(LinkError::Malformed)?, after)))
 }
 
 /// Whether the leader watches keys for the client.
@@ -292,7 +313,12 @@ mod tests {
                 next_number: Added(1),
                 libraries: Added(0),
             },
-            Message::Heartbeat { takes_parts: Added(true), link: Added(3) },
+            Message::Heartbeat {
+                takes_parts: Added(true),
+                link: Added(3),
+                takes_lanes: Added(true),
+                replies: Added(5),
+            },
             Message::Interest { kind: Interest::Tracking, name: &[7; 200], count: 128 },
         ];
         let mut bytes = Vec::new();
@@ -302,7 +328,7 @@ mod tests {
             for chunk in bytes.chunks(size) {
                 let received = frames.receive(chunk, |message| {
                     assert_eq!(Some(&message), expected.next());
-                    Ok(())
+                    Ok(true)
                 });
                 assert_eq!(received, Ok(()));
             }
@@ -312,7 +338,12 @@ mod tests {
 
     #[test]
     fn the_heartbeat_of_an_earlier_release_asks_for_whole_replies_and_no_marks() {
-        let expected = Message::Heartbeat { takes_parts: Added(false), link: Added(0) };
+        let expected = Message::Heartbeat {
+            takes_parts: Added(false),
+            link: Added(0),
+            takes_lanes: Added(false),
+            replies: Added(0),
+        };
         assert_eq!(Message::decode(&[1]), Some(expected));
     }
 
@@ -320,7 +351,7 @@ mod tests {
     fn a_malformed_frame_breaks_the_link() {
         for body in [&[][..], &[99], &[32, 3, 0], &[38, 5, b'x'], &[5, 0x80]] {
             let frame = [&[body.len() as u8, 0, 0, 0, 0], body].concat();
-            assert_eq!(Frames::default().receive(&frame, |_| Ok(())), Err(LinkError::Malformed));
+            assert_eq!(Frames::default().receive(&frame, |_| Ok(true)), Err(LinkError::Malformed));
         }
     }
 }

@@ -9,7 +9,7 @@ use ferric_lua::Allowance;
 use sha1::{Digest, Sha1};
 
 use super::libraries::{Function, Libraries, Library, LibraryChange};
-use super::limits::{LOAD_LIMITS, LONG_LIMITS};
+use super::limits::{LONG_LIMITS, load_limits};
 use super::{Scripts, shebang, stored};
 
 impl Scripts {
@@ -43,7 +43,7 @@ impl Scripts {
         if !is_free(&name) {
             return Err([b"ERR Library '", name.as_slice(), b"' already exists"].concat());
         }
-        self.load((name, start), code, &LOAD_LIMITS)
+        self.load((name, start), code, &load_limits())
     }
 
     fn load(

@@ -9,6 +9,7 @@ pub(crate) mod latency;
 pub(crate) mod monitors;
 pub(crate) mod observation;
 pub mod slowlog;
+mod threads;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -225,6 +226,7 @@ pub struct Stats {
     errors: AtomicU64,
     sampled_ms: AtomicU64,
     samples: Mutex<Samples>,
+    threads: threads::UsedThreads,
     /// The values of other components' counters at the last reset.
     others: Mutex<ExternalCounters>,
 }
@@ -233,6 +235,11 @@ impl Stats {
     /// Creates zeroed counters.
     pub fn new() -> Stats {
         Stats::default()
+    }
+
+    /// The threads that have served clients. They are never reset.
+    pub fn threads(&self) -> &threads::UsedThreads {
+        &self.threads
     }
 
     /// One counter's sum over all threads.

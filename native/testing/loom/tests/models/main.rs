@@ -1,5 +1,6 @@
 //! Runs the models.
 
+mod fence;
 mod handover;
 mod index;
 mod reservation;

@@ -47,6 +47,8 @@ pub(super) struct Stream {
     client: Arc<Client>,
     state: State,
     is_login: bool,
+    /// After this round, the stream continues on any lane.
+    leaves_lane: bool,
     replies: Vec<u8>,
     /// The next step after the replies have been sent.
     next: Next,
@@ -119,6 +121,18 @@ fn text(bytes: &[u8]) -> String {
 }
 
 impl Inbound {
+    /// Takes over a stream if it has left another lane.
+    fn adopt(&mut self, id: u64) {
+        if !self.streams.contains_key(&id) {
+            self.streams.extend(self.trunk.moving.lock().remove_entry(&id));
+        }
+    }
+
+    /// Gives up a stream whose round has ended. Its last reply is sent afterwards, by this thread.
+    fn give_up(&mut self, id: u64) {
+        self.trunk.moving.lock().extend(self.streams.remove_entry(&id));
+    }
+
     pub(super) fn open(&mut self, message: Message<'_>) -> Result<(), LinkError> {
         let Message::Open {
             stream: id,
@@ -141,6 +155,7 @@ impl Inbound {
         else {
             return Err(LinkError::Malformed);
         };
+        self.adopt(id);
         let (server, acl) = (&self.server, self.server.acl());
         let account = if is_trusted { Some(Arc::clone(acl.trusted())) } else { acl.find(user) };
         let db = u16::try_from(db).ok().filter(|db| *db < server.databases());
@@ -157,12 +172,13 @@ impl Inbound {
                 (false, false) => Transport::Tcp,
             };
             let peer = Peer { address: text(address), local: text(local), transport, loopback };
-            let session = server.connect_remote(client_id(self.number, id), peer);
+            let session = server.connect_remote(client_id(self.trunk.number, id), peer);
             Stream {
                 client: Arc::clone(session.client()),
                 session: Some(session),
                 state: State::Idle,
                 is_login: false,
+                leaves_lane: false,
                 replies: Vec::new(),
                 next: Next::Read,
                 missing: Missing::default(),
@@ -199,10 +215,15 @@ impl Inbound {
             takes_streams,
             epoch,
             is_per_group,
+            leaves_lane,
         } = message
         else {
             return Err(LinkError::Malformed);
         };
+        if !std::mem::replace(&mut self.is_used, true) {
+            self.server.stats().threads().add_lane();
+        }
+        self.adopt(id);
         let Some(stream) = self.streams.get_mut(&id) else {
             self.reply(id, Stage::Closed, &[], None);
             return Ok(());
@@ -221,6 +242,7 @@ impl Inbound {
         session.running.deadline_ms = deadline_after(timeout_ms);
         session.running.since_us = since_us;
         (stream.state, stream.is_login, stream.unacknowledged) = (State::Running, is_login, 0);
+        stream.leaves_lane = leaves_lane.0;
         if !commands.is_empty() {
             self.execute(id, commands);
         } else if is_login && self.server.leads() && !self.server.is_sole_leader() {
@@ -252,6 +274,9 @@ impl Inbound {
             return;
         };
         let progress = run_ahead(&self.server, session, bytes, replies);
+        if let Some(Progress { exclusive, .. }) = &progress {
+            self.exclusive[usize::from(exclusive.shard)] += exclusive.time;
+        }
         self.send_or_hold(id, progress);
     }
 
@@ -290,6 +315,7 @@ impl Inbound {
     pub(super) fn proceed(&mut self, id: u64) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let Some(session) = &mut stream.session else { return };
+        let leaves_lane = stream.leaves_lane;
         if std::mem::take(&mut session.forward.is_declined) {
             let (rest, running) = (session.input.decoder.pending().to_vec(), &session.running);
             let wait = Wait { deadline_ms: running.deadline_ms, since_us: running.since_us };
@@ -302,6 +328,9 @@ impl Inbound {
                 session.set_multi(None);
                 session.command_done();
             }
+            if leaves_lane {
+                self.give_up(id);
+            }
             return;
         }
         match stream.next {
@@ -310,6 +339,9 @@ impl Inbound {
                 stream.state = State::Idle;
                 self.send_catalog();
                 self.reply(id, Stage::Done, &user.unwrap_or_default(), None);
+                if leaves_lane {
+                    self.give_up(id);
+                }
             }
             Next::Control(Control::Close | Control::Shutdown { .. }) => {
                 self.reply(id, Stage::Closed, &[], None);
@@ -357,6 +389,7 @@ impl Inbound {
         };
         self.outbox.release(self.server.commit());
         self.has_replied = true;
+        self.sent_replies += 1;
         if !self.large_replies.defer(id, message) {
             self.outbox.push(message);
         }
@@ -440,7 +473,7 @@ impl Inbound {
 
     pub(super) fn unblock(&mut self, id: u64, with_error: bool) {
         let how = if with_error { WakeReason::Error } else { WakeReason::Timeout };
-        self.server.node.blocked.end(client_id(self.number, id), how);
+        self.server.node.blocked.end(client_id(self.trunk.number, id), how);
     }
 
     /// Declines the commands that are blocked, so that nothing is popped for a peer that is gone.
@@ -455,6 +488,7 @@ impl Inbound {
     }
 
     pub(super) fn close(&mut self, id: u64) {
+        self.adopt(id);
         if let Some(at) = self.streams.remove(&id).and_then(|stream| stream.timer) {
             self.timers.remove(&(at, id));
         }

@@ -3,6 +3,7 @@
 mod behaviour;
 mod client;
 mod groups;
+mod lanes;
 mod messages;
 mod seeded;
 mod streamed;

@@ -226,16 +226,26 @@ impl Run {
 
 /// Returns how many operations have succeeded, and how many have not.
 fn simulate(has_faults: bool, count: u64) -> (usize, usize) {
-    seeds(count).fold((0, 0), |(done, failed), seed| {
+    let mut was_spread = false;
+    let counts = seeds(count).fold((0, 0), |(done, failed), seed| {
         println!("seed {seed}");
         let mut run = Run::new(seed);
-        (0..STEPS).for_each(|_| run.step(has_faults));
+        for step in 0..STEPS {
+            // With the other seeds, each link stays one connection.
+            if seed % 4 != 0 {
+                run.world.shuffle(&mut run.callers[step % CLIENTS].client, &mut run.random);
+            }
+            run.step(has_faults);
+            was_spread |= run.world.is_spread();
+        }
         run.finish();
         run.check();
         let succeeded = run.count(|outcome| matches!(outcome, Outcome::Done(..)));
         assert!(has_faults || run.connections == CLIENTS, "a connection was closed");
         (done + succeeded, failed + run.history.len() - succeeded)
-    })
+    });
+    assert!(was_spread, "no link has used several lanes");
+    counts
 }
 
 #[test]

@@ -1,19 +1,22 @@
 //! The nodes and their links. Replication is one simulated disk, which the leader opens. A group
 //! that is split off is one further node, which always leads.
 
+use std::any::Any;
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, mpsc};
 
+use fastrand::Rng;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Durability, Options};
 use ferric_sharding::Member;
 use ferric_test_support::{Receive, TIMEOUT};
 
+use super::client::Client;
 use crate::base::options::ServerOptions;
 use crate::features::forward::Endpoint;
-use crate::features::forward::inbound::{Inbound, Spawn};
+use crate::features::forward::inbound::{Greeting, Inbound, Spawn};
 use crate::features::forward::outbound::Outbound;
 use crate::node::gate::Gate;
 use crate::node::server::Server;
@@ -65,8 +68,15 @@ impl Gate for Lease {
     }
 }
 
+/// The number of lanes that a link may have.
+pub(super) const LANES: usize = 4;
+
+pub(super) trait AnyEndpoint: Endpoint + Any {}
+
+impl<E: Endpoint + Any> AnyEndpoint for E {}
+
 /// One end of a connection, and the bytes on their way to it.
-type End = (Option<Box<dyn Endpoint>>, VecDeque<u8>);
+type End = (Option<Box<dyn AnyEndpoint>>, VecDeque<u8>);
 
 /// A connection. Each end may be gone while the other one has not noticed.
 pub(super) struct Pipe {
@@ -75,9 +85,26 @@ pub(super) struct Pipe {
     pub ends: [End; 2],
     /// Nothing arrives.
     pub is_stalled: bool,
+    pub is_trunk: bool,
 }
 
 impl Pipe {
+    fn new(nodes: (usize, usize), outbound: Outbound, inbound: Inbound, is_trunk: bool) -> Pipe {
+        let ends: [Box<dyn AnyEndpoint>; 2] = [Box::new(outbound), Box::new(inbound)];
+        Pipe {
+            nodes,
+            ends: ends.map(|end| (Some(end), VecDeque::new())),
+            is_stalled: false,
+            is_trunk,
+        }
+    }
+
+    fn end<E: Any>(&mut self) -> Option<&mut E> {
+        self.ends
+            .iter_mut()
+            .find_map(|(end, _)| (end.as_deref_mut()? as &mut dyn Any).downcast_mut())
+    }
+
     /// Gives an end up to `limit` bytes.
     pub(super) fn deliver(&mut self, side: usize, limit: usize, now_ms: u64) {
         let is_closed = self.ends[1 - side].0.is_none();
@@ -105,6 +132,8 @@ pub(super) struct World {
     /// The node whose store is open, whether or not it still has its lease.
     pub leader: Option<usize>,
     pub now_ms: u64,
+    /// Over how many lanes each event loop spreads its clients, from the next [`World::connect`] on.
+    pub width: usize,
     pub has_read_lease: Arc<AtomicBool>,
     lease: Arc<AtomicUsize>,
     pub disk: SimIo,
@@ -132,6 +161,7 @@ impl World {
             servers,
             leader: None,
             now_ms: 0,
+            width: 1,
             has_read_lease: Arc::new(true.into()),
             lease,
             disk: SimIo::new(),
@@ -184,13 +214,14 @@ impl World {
         options
     }
 
-    /// Opens the links that the nodes know to be missing.
+    /// Opens the links and lanes that the nodes know to be missing.
     pub(super) fn connect(&mut self) {
         self.pipes.retain(|pipe| pipe.ends.iter().any(|(end, _)| end.is_some()));
         let (wake, spawn): (Wake, Spawn) = (Arc::new(|| {}), Arc::new(|job| job()));
         let nodes = self.servers.len();
         for (from, to) in (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to))) {
-            let exists = |pipe: &Pipe| pipe.nodes == (from, to) && pipe.ends[0].0.is_some();
+            let exists =
+                |pipe: &Pipe| pipe.nodes == (from, to) && pipe.is_trunk && pipe.ends[0].0.is_some();
             let server = &self.servers[from];
             let is_wanted = match from == to {
                 true => server.groups().has_groups(),
@@ -202,16 +233,49 @@ impl World {
             }
             let (name, now) = (from.to_string(), self.now_ms);
             let outbound =
-                Outbound::new(&self.servers[from], &to.to_string(), Arc::clone(&wake), now);
+                Outbound::new(&self.servers[from], &to.to_string(), LANES, Arc::clone(&wake), now);
             let inbound = Inbound::new(&self.servers[to], &name, wake.clone(), spawn.clone(), now);
-            let ends: [Box<dyn Endpoint>; 2] = [Box::new(outbound), Box::new(inbound)];
-            let ends = ends.map(|end| (Some(end), VecDeque::new()));
-            self.pipes.push(Pipe { nodes: (from, to), ends, is_stalled: false });
+            self.pipes.push(Pipe::new((from, to), outbound, inbound, true));
+        }
+        let mut lanes = Vec::new();
+        for pipe in &mut self.pipes {
+            let Some(trunk) = pipe.end::<Inbound>().map(|it| Arc::clone(it.trunk())) else {
+                continue;
+            };
+            trunk.set_spread(LANES, self.width);
+            let [from, to] = [pipe.nodes.0, pipe.nodes.1].map(|node| &self.servers[node]);
+            while let Some(lane) = pipe.end().and_then(Outbound::next_lane) {
+                let mut outbound = Outbound::lane(from, &lane, wake.clone(), self.now_ms);
+                let mut first = Vec::new();
+                outbound.take_output(&mut first);
+                assert_eq!(Greeting::of(&first), Ok(Some(Greeting::Lane(trunk.token()))));
+                let inbound =
+                    Inbound::lane(to, trunk.clone(), wake.clone(), spawn.clone(), self.now_ms);
+                lanes.push(Pipe::new(pipe.nodes, outbound, inbound, false));
+            }
+        }
+        self.pipes.extend(lanes);
+    }
+
+    /// Sometimes moves a client to another event loop, or changes the width of all links.
+    pub(super) fn shuffle(&mut self, client: &mut Client, random: &mut Rng) {
+        match random.u8(..100) {
+            0 => self.width = random.usize(1..=LANES),
+            1..10 => client.session.set_event_loop(random.usize(..LANES)),
+            _ => {}
         }
     }
 
+    /// Whether some node has run commands from more connections than there are nodes.
+    pub(super) fn is_spread(&self) -> bool {
+        self.servers.iter().any(|it| it.stats().threads().lanes() > self.servers.len() as u64)
+    }
+
     pub(super) fn pipe(&mut self, from: usize, to: usize) -> &mut Pipe {
-        self.pipes.iter_mut().rfind(|pipe| pipe.nodes == (from, to)).expect("connected")
+        self.pipes
+            .iter_mut()
+            .rfind(|pipe| pipe.nodes == (from, to) && pipe.is_trunk)
+            .expect("connected")
     }
 
     /// Makes everything durable that the leaders have written.

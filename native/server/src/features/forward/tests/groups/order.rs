@@ -98,6 +98,10 @@ fn each_publishers_messages_arrive_in_order_under_any_delay_of_the_links() {
         while counts.iter().flatten().any(|count| *count < MESSAGES) {
             deadline.check("all messages have arrived");
             let node = random.usize(..nodes);
+            if seed % 3 != 0 {
+                world.shuffle(&mut publishers[node].client, &mut random);
+                world.connect();
+            }
             publishers[node].step(&world, node, &mut random);
             world.commit();
             for pipe in &mut world.pipes {
@@ -114,5 +118,6 @@ fn each_publishers_messages_arrive_in_order_under_any_delay_of_the_links() {
                 *count += 1;
             }
         }
+        assert_eq!(world.is_spread(), seed % 3 != 0);
     }
 }

@@ -242,17 +242,27 @@ impl Run {
 
 /// Returns how many operations have succeeded, and how many have not.
 fn simulate(has_faults: bool, count: u64) -> (usize, usize) {
-    seeds(count).fold((0, 0), |(done, failed), seed| {
+    let mut was_spread = false;
+    let counts = seeds(count).fold((0, 0), |(done, failed), seed| {
         println!("seed {seed}");
         let mut run = Run::new(seed);
-        (0..STEPS).for_each(|_| run.step(has_faults));
+        for step in 0..STEPS {
+            // With the other seeds, each link stays one connection.
+            if seed % 4 != 0 {
+                run.world.shuffle(&mut run.callers[step % CLIENTS].client, &mut run.random);
+            }
+            run.step(has_faults);
+            was_spread |= run.world.is_spread();
+        }
         run.finish();
         (0..KEYS.len()).for_each(|key| run.check(key));
         let refusals = run.history.iter().filter_map(|it| it.outcome.as_ref()?.as_ref().err());
         refusals.filter(|_| !has_faults).for_each(|refusal| println!("{refusal}"));
         let succeeded = run.history.iter().filter(|it| matches!(it.outcome, Some(Ok(_)))).count();
         (done + succeeded, failed + run.history.len() - succeeded)
-    })
+    });
+    assert!(was_spread, "no link has used several lanes");
+    counts
 }
 
 #[test]

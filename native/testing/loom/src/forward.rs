@@ -1,0 +1,6 @@
+//! The fences between the lanes of a forwarding link.
+
+use crate::base::sync as atomic;
+
+#[path = "../../../server/src/state/forward/fence.rs"]
+pub(crate) mod fence;
