@@ -8,6 +8,7 @@ pub mod cells;
 pub mod collection;
 pub mod count_min;
 pub mod cuckoo;
+pub mod edits;
 pub mod hash;
 pub mod hyperloglog;
 pub mod json;

@@ -19,6 +19,7 @@ pub const SECTIONS: &[Section] = &[
     Section { title: "Cluster", settings: CLUSTER },
     Section { title: "Cluster and Sentinel clients", settings: DISCOVERY },
     Section { title: "Migration from Redis", settings: MIGRATION },
+    Section { title: "Replicas", settings: REPLICAS },
     Section { title: "Logging and monitoring", settings: MONITORING },
     Section { title: "Scripts and scheduling", settings: RUNTIME },
     Section { title: "Redis compatibility", settings: COMPATIBILITY },
@@ -475,6 +476,30 @@ const MIGRATION: &[Setting] = &[
         .doc("PEM file with its private key, which must not be encrypted.")
         .config("tls-client-key-file", Mutable)
         .per_node(),
+];
+
+const REPLICAS: &[Setting] = &[
+    setting("serve-replicas", Bool, "no")
+        .doc("Whether other servers may follow this one with `REPLICAOF`, which replaces their data.")
+        .config("serve-replicas", Mutable),
+    setting("serve-replicas-target", Choice(&["auto", "redis7", "redis7.4", "redis8", "valkey"]), "auto")
+        .doc(
+            "The kind of server that replicas are, as for an export. `auto` goes by each replica's \
+             handshake.",
+        )
+        .config("serve-replicas-target", Mutable),
+    setting("serve-replicas-modules", Bool, "no")
+        .doc("Whether replicas have the modules for JSON and the probabilistic types.")
+        .config("serve-replicas-modules", Mutable),
+    setting("serve-replicas-databases", integer(1, 65_535), "16")
+        .doc("Number of databases that replicas have. A key in a higher one stops them.")
+        .config("serve-replicas-databases", Mutable),
+    setting("serve-replicas-max-lag", ANY_SIZE, "1gb")
+        .doc(
+            "Maximum amount of log that waits for a replica. One that is further behind is \
+             dropped, and starts again with a snapshot.",
+        )
+        .config("serve-replicas-max-lag", Mutable),
 ];
 
 const MONITORING: &[Setting] = &[

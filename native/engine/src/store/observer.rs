@@ -53,6 +53,13 @@ pub trait Observer: Send + Sync {
         None
     }
 
+    /// Whether a reader repeats the log's changes on a server that expires nothing by itself. Each
+    /// expired key then gets a tombstone instead of a mark, unless the disk is full, and new bases
+    /// are marked as such.
+    fn repeats_log(&self) -> bool {
+        false
+    }
+
     /// Whether another store maintains the key of this name, whose changes arrive by
     /// [`Access::import_change`]. No pages are written for it. Called under its shard's lock.
     fn is_mirrored(&self, _key: &[u8]) -> bool {

@@ -20,8 +20,8 @@ pub(super) struct Output {
     checksum: crc::Digest<'static, u64, crc::Table<16>>,
     /// The first error. Nothing is written after it.
     error: Option<io::Error>,
-    /// The name and expiry time of the next value.
-    key: Vec<u8>,
+    /// The name and expiry time of the next value. A payload has none.
+    key: Option<Vec<u8>>,
     expiry_ms: u64,
 }
 
@@ -47,9 +47,13 @@ impl Writer {
             true => format!("VALKEY{version:03}"),
             false => format!("REDIS{version:04}"),
         };
-        let (checksum, key) = (CRC.digest(), Vec::new());
-        let file = Some(Box::new(Output { sink, checksum, error: None, key, expiry_ms: 0 }));
-        Writer { out: head.into_bytes(), file, ..Writer::default() }
+        Writer { out: head.into_bytes(), is_uncompressed: false, ..Writer::payload(sink) }
+    }
+
+    /// Begins an uncompressed payload for RESTORE that need not fit in memory.
+    pub fn payload(sink: Box<dyn Write + Send>) -> Writer {
+        let output = Output { sink, checksum: CRC.digest(), error: None, key: None, expiry_ms: 0 };
+        Writer { file: Some(Box::new(output)), ..Writer::uncompressed(0) }
     }
 
     /// Writes an auxiliary field: metadata about the file.
@@ -71,7 +75,7 @@ impl Writer {
     /// Names the next value. `expiry_ms` is a Unix time, or 0 for never.
     pub fn key(&mut self, name: &[u8], expiry_ms: u64) {
         if let Some(file) = &mut self.file {
-            name.clone_into(&mut file.key);
+            file.key = Some(name.to_vec());
             file.expiry_ms = expiry_ms;
         }
     }
@@ -90,9 +94,21 @@ impl Writer {
     ///
     /// # Errors
     /// The first error of the sink.
-    pub fn end_file(mut self) -> io::Result<()> {
+    pub fn end_file(self) -> io::Result<()> {
+        self.end_with(&[END])
+    }
+
+    /// Ends a [payload](Writer::payload) with this version of the format and its checksum.
+    ///
+    /// # Errors
+    /// The first error of the sink.
+    pub fn end_payload(self, version: u16) -> io::Result<()> {
+        self.end_with(&version.to_le_bytes())
+    }
+
+    fn end_with(mut self, last: &[u8]) -> io::Result<()> {
         let Some(mut file) = self.file.take() else { return Ok(()) };
-        self.out.push(END);
+        self.out.extend_from_slice(last);
         file.write(&self.out);
         let Output { mut sink, checksum, error, .. } = *file;
         error.map_or(Ok(()), Err)?;
@@ -108,7 +124,9 @@ impl Writer {
             self.put_u64_le(file.expiry_ms);
         }
         self.out.push(byte);
-        self.put_string(&std::mem::take(&mut file.key));
+        if let Some(key) = file.key.take() {
+            self.put_string(&key);
+        }
         self.file = Some(file);
     }
 

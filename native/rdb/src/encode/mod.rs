@@ -41,10 +41,16 @@ const MAX_INTEGER: usize = 11;
 pub struct Writer {
     pub(crate) out: Vec<u8>,
     compressor: Compressor,
+    is_uncompressed: bool,
     file: Option<Box<file::Output>>,
 }
 
 impl Writer {
+    /// A writer of one value that spends no time on compression.
+    pub fn uncompressed(capacity: usize) -> Writer {
+        Writer { out: Vec::with_capacity(capacity), is_uncompressed: true, ..Writer::default() }
+    }
+
     /// A string.
     pub fn string(&mut self, value: &[u8]) {
         self.begin(ValueType::String);
@@ -129,7 +135,9 @@ impl Writer {
     /// Returns false if compression saves too little.
     fn put_compressed(&mut self, value: &[u8]) -> bool {
         let mut compressed = Vec::new();
-        if !self.compressor.compress(value, value.len() - MIN_SAVED, &mut compressed) {
+        if self.is_uncompressed
+            || !self.compressor.compress(value, value.len() - MIN_SAVED, &mut compressed)
+        {
             return false;
         }
         self.out.push(0xc0 | LZF);

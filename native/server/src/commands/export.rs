@@ -1,4 +1,4 @@
-//! SYNC, PSYNC and REPLCONF for clients that want only a snapshot, and FERRICSTORE.EXPORT.
+//! SYNC, PSYNC and REPLCONF, and FERRICSTORE.EXPORT.
 //!
 //! A command that starts an export for a connection is its last one. The executor then calls
 //! [`send::next_chunk`] instead of running commands, and the connection is closed at the end.
@@ -8,6 +8,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::arguments::parse_i64_or_fault;
+use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
 use crate::base::control::Control;
@@ -16,8 +17,10 @@ use crate::features::export::send;
 use crate::features::export::transfer::Destination;
 use crate::features::export::{Flavor, Request, Target};
 use crate::features::replicaof::status::migration_status;
+use crate::features::replicas;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::server::Server;
+use crate::node::session::Session;
 use crate::state::clients::Transport;
 use crate::state::export::queue::{Event, Transfer};
 use crate::state::export::{ExportState, Framing, Stream, put_summary};
@@ -27,8 +30,8 @@ pub(crate) const HANDLERS: Handlers =
 
 const SYNTAX: Fault = Fault::error("ERR syntax error");
 const NO_REPLICAS: Fault = Fault::error(
-    "ERR FerricStore cannot be the master of a replica: it sends a snapshot but no later writes. \
-     For a snapshot, use redis-cli --rdb or REPLCONF rdb-only 1",
+    "ERR FerricStore cannot be the master of a replica without serve-replicas and PSYNC. For a \
+     snapshot, use redis-cli --rdb or REPLCONF rdb-only 1",
 );
 /// A replica of Redis reconnects at once when SYNC fails, so its refusal is delayed.
 const REFUSAL_DELAY_MS: u64 = 1000;
@@ -39,6 +42,10 @@ fn replconf(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let state = &mut ctx.caller.session.exporting;
     for &[option, value] in pairs {
         match &option.to_ascii_lowercase()[..] {
+            // Only Redis 8 sends this, but its first releases hold no more than 7.4 does.
+            b"capa" if is_option(value, "rdb-channel-repl") => {
+                state.introduction.flavor = Some(Flavor::Redis74);
+            }
             b"capa" => state.reads_eof_mark |= is_option(value, "eof"),
             b"rdb-only" => match parse_i64_or_fault(value)? {
                 flag @ (0 | 1) => state.is_rdb_only = flag == 1,
@@ -48,9 +55,16 @@ fn replconf(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             b"rdb-filter-only" => {
                 return Err(Fault::error("ERR the only rdb-filter-only option is 'functions'"));
             }
-            b"listening-port" => state.is_replica = true,
-            // These options only describe the client.
-            b"ip-address" | b"version" => {}
+            b"listening-port" => {
+                state.is_replica = true;
+                state.introduction.port = parse_i64(value).map_or(0, |port| port as u16);
+            }
+            // Only Valkey sends this.
+            b"version" => {
+                let major = value.split(|byte| *byte == b'.').next().and_then(parse_i64);
+                state.introduction.flavor = (major >= Some(9)).then_some(Flavor::Valkey);
+            }
+            b"ip-address" => {}
             b"ack" | b"getack" => return Err(NO_REPLICAS),
             _ => {
                 let name = option[..option.len().min(128)].escape_ascii();
@@ -58,14 +72,26 @@ fn replconf(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             }
         }
     }
+    // A replica cannot choose a group, so it gets that of its node.
+    if state.is_replica && !state.is_rdb_only && ctx.caller.session.group.is_none() {
+        let routes = ctx.caller.server.groups().routes.load();
+        let own = routes.group(routes.own).filter(|_| routes.is_sharded);
+        ctx.caller.session.group = own.map(|group| group.id());
+    }
     ctx.reply.ok();
     Ok(())
 }
 
 /// `SYNC` and `PSYNC replication-id offset`
-fn sync(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+fn sync(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let ExportState { reads_eof_mark, is_rdb_only, is_functions_only, is_replica, .. } =
         ctx.caller.session.exporting;
+    if !is_rdb_only
+        && ctx.name == "psync"
+        && ctx.caller.server.config().tunables().serves_replicas()
+    {
+        return serve_replica(ctx, args);
+    }
     // `redis-cli --cluster backup` sends a bare SYNC. A replica sends more before it.
     if !is_rdb_only && (is_replica || ctx.name == "psync") {
         let session = &mut *ctx.caller.session;
@@ -92,6 +118,36 @@ fn sync(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     }
     let request = Request { is_functions_only, ..Request::SNAPSHOT };
     start_stream(ctx, request, destination, Framing::Sync { head: Some(head), tail })
+}
+
+/// `PSYNC replication-id offset` of a replica.
+fn serve_replica(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let server = ctx.caller.server;
+    let session = &mut *ctx.caller.session;
+    let &[_, id, next] = args else { return Err(SYNTAX) };
+    let offset = u64::try_from(parse_i64_or_fault(next)?.saturating_sub(1));
+    require_connection(session)?;
+    if session.exporting.is_functions_only {
+        return Err(Fault::error("ERR rdb-filter-only needs rdb-only"));
+    }
+    let plan = replicas::plan(server, session);
+    let refused = |reason: String| Fault::from(replicas::refusal(&reason));
+    replicas::admit(server, &plan, id).map_err(refused)?;
+    if offset.is_ok_and(|offset| replicas::resume(server, session, &plan, (id, offset))) {
+        ctx.reply.simple("CONTINUE");
+        return Ok(());
+    }
+    let request = Request { target: plan.target, ..Request::SNAPSHOT };
+    let destination = Destination::Replica { databases: plan.databases };
+    let export = || Transfer::start(server, request, destination).map_err(|it| it.to_string());
+    replicas::start(server, session, plan, export).map_err(refused)
+}
+
+fn require_connection(session: &Session) -> Outcome {
+    if !session.own_thread || session.forward.is_remote {
+        return Err(Fault::error("ERR an export needs a connection that speaks RESP"));
+    }
+    Ok(())
 }
 
 /// `FERRICSTORE.EXPORT target [MODULES] [SKIP] [KEYSONLY] [FILE path]`
@@ -132,7 +188,7 @@ fn export_to_file(ctx: &mut Context<'_, '_>, request: Request, path: &[u8]) -> O
     };
     match transfer.poll() {
         Ok(Event::End(outcome)) => put_summary(ctx.reply, &outcome.map_err(|it| it.reply())?),
-        Ok(Event::Length(_) | Event::Chunk(_)) => {
+        Ok(Event::Length(_) | Event::Start { .. } | Event::Chunk(_)) => {
             return Err(Fault::error(OwnError::Internal.text()));
         }
         Err(job) => {
@@ -162,9 +218,7 @@ fn start_stream(
 ) -> Outcome {
     refuse_partial_copy(ctx.caller.server)?;
     let session = &mut *ctx.caller.session;
-    if !session.own_thread || session.forward.is_remote {
-        return Err(Fault::error("ERR an export needs a connection that speaks RESP"));
-    }
+    require_connection(session)?;
     let transfer =
         Transfer::start(ctx.caller.server, request, destination).map_err(|error| error.reply())?;
     session.exporting.stream = Some(Box::new(Stream { transfer, framing }));

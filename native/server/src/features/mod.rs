@@ -7,5 +7,6 @@ pub(crate) mod feed;
 pub(crate) mod forward;
 pub(crate) mod groups;
 pub(crate) mod replicaof;
+pub(crate) mod replicas;
 pub(crate) mod search;
 pub mod versions;

@@ -122,6 +122,10 @@ impl Gate for SingleServer {
 pub(crate) struct Gates(Arc<OnceLock<Arc<dyn Gate>>>);
 
 impl Gates {
+    pub(crate) fn knows_leader(&self) -> bool {
+        self.0.get().is_none_or(|gate| gate.serves() || gate.leader().is_some())
+    }
+
     pub(crate) fn serves(&self) -> bool {
         self.0.get().is_none_or(|gate| gate.serves())
     }

@@ -179,6 +179,10 @@ impl Observer for KeyspaceObserver {
         of_feed.into_iter().chain(stored::held_log(access)).min()
     }
 
+    fn repeats_log(&self) -> bool {
+        self.config.tunables().serves_replicas()
+    }
+
     fn is_mirrored(&self, key: &[u8]) -> bool {
         self.groups.is_incoming(key)
     }

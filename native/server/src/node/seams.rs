@@ -16,8 +16,8 @@ use crate::state::search::RunIndexer;
 type MergeReplies = fn(&Server, (&CommandEntry, Args<'_>), &[PartReply], Protocol, &mut Vec<u8>);
 type BeginRelay = fn(&CommandEntry, Args<'_>) -> Option<(Box<dyn Relay>, Errand)>;
 
-/// Appends the next part of a connection's output.
-pub(crate) type OutputSource = fn(&Server, &mut Session, &mut Vec<u8>) -> Next;
+/// Appends the next part of a connection's output, given its new input.
+pub(crate) type OutputSource = fn(&Server, &mut Session, &[u8], &mut Vec<u8>) -> Next;
 
 pub(crate) struct Seams {
     pub(crate) handlers: HandlerTable,

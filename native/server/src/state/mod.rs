@@ -17,6 +17,7 @@ pub mod pubsub;
 pub(crate) mod redis_files;
 pub(crate) mod refusal;
 pub(crate) mod replicaof;
+pub(crate) mod replicas;
 pub(crate) mod scripts;
 pub(crate) mod search;
 pub mod sidecars;

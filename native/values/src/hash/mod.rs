@@ -177,11 +177,11 @@ impl Target for Hash {
 }
 
 /// An operation of a delta.
-mod op {
-    pub(super) const SET: u8 = 1;
-    pub(super) const SET_EXPIRING: u8 = 2;
-    pub(super) const REMOVE: u8 = 3;
-    pub(super) const EXPIRE: u8 = 4;
+pub(crate) mod op {
+    pub(crate) const SET: u8 = 1;
+    pub(crate) const SET_EXPIRING: u8 = 2;
+    pub(crate) const REMOVE: u8 = 3;
+    pub(crate) const EXPIRE: u8 = 4;
 }
 
 /// What a delta can be applied to.

@@ -21,7 +21,7 @@ pub(crate) fn encode(field: Field<'_>) -> Vec<u8> {
 }
 
 /// The inverse of [`encode`], whose output the page's checksum guarantees.
-pub(super) fn decode(value: &[u8]) -> Field<'_> {
+pub(crate) fn decode(value: &[u8]) -> Field<'_> {
     let mut reader = Reader::new(value);
     Field { expiry_ms: reader.number().unwrap_or(0), value: reader.rest() }
 }

@@ -100,6 +100,11 @@ fn element_key(seed: u64, name: &[u8]) -> Key {
     key(ELEMENTS, &position.to_be_bytes(), name)
 }
 
+/// The name in a key of the map; `None` for a key of the index.
+pub(crate) fn element_name(key: &[u8]) -> Option<&[u8]> {
+    key.get(ELEMENT_NAME..).filter(|_| key[0] == ELEMENTS)
+}
+
 fn index_key(order: u64, name: &[u8]) -> Key {
     key(INDEX, &order.to_be_bytes(), name)
 }

@@ -116,7 +116,7 @@ impl Delta {
 
 /// A decoded step.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Step<'d> {
+pub(crate) enum Step<'d> {
     /// Pushes this many elements, which follow in the delta, onto an end.
     Push(End, usize),
     /// Removes elements from the front and from the back.
@@ -137,7 +137,7 @@ impl<'d> Step<'d> {
     /// # Errors
     /// The step is truncated or malformed.
     #[inline(always)]
-    pub(super) fn read(reader: &mut Reader<'d>) -> Result<Step<'d>, Malformed> {
+    pub(crate) fn read(reader: &mut Reader<'d>) -> Result<Step<'d>, Malformed> {
         Ok(match reader.byte()? {
             PUSH_BACK => Step::Push(End::Right, read_count(reader)?),
             PUSH_FRONT => Step::Push(End::Left, read_count(reader)?),

@@ -12,7 +12,7 @@
 //! ```
 
 mod chunk;
-mod delta;
+pub(crate) mod delta;
 mod directory;
 mod edit;
 mod elements;

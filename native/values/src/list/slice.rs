@@ -7,7 +7,7 @@ use crate::wire::{Reader, put_number};
 
 /// The elements' location in a page. Their count is stored separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Slice {
+pub(crate) struct Slice {
     /// The number of the page.
     pub(super) page: u64,
     /// The first element's number in the page.

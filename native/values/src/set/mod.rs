@@ -312,9 +312,9 @@ impl Set {
 }
 
 /// An operation of a delta.
-mod op {
-    pub(super) const ADD: u8 = 1;
-    pub(super) const REMOVE: u8 = 2;
+pub(crate) mod op {
+    pub(crate) const ADD: u8 = 1;
+    pub(crate) const REMOVE: u8 = 2;
 }
 
 impl Object for Set {

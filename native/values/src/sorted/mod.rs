@@ -6,7 +6,7 @@
 mod bound;
 mod branch;
 mod decoder;
-mod delta;
+pub(crate) mod delta;
 mod index;
 mod leaf;
 mod nodes;

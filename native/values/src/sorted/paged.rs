@@ -37,7 +37,7 @@ pub(crate) fn indexed(score: f64) -> Indexed {
 }
 
 /// The score in the value of an element, whose length the page's checksum guarantees.
-pub(super) fn decode(value: &[u8]) -> f64 {
+pub(crate) fn decode(value: &[u8]) -> f64 {
     value.try_into().map_or(0.0, f64::from_le_bytes)
 }
 

@@ -88,6 +88,19 @@ impl<'a> Item<'a> {
         Ok(Item { id, count, names, names_listpack, values, values_listpack })
     }
 
+    /// An entry with one empty field.
+    pub(super) fn blank(id: Id) -> Item<'static> {
+        let len = Word::Text(&[]).listpack_len();
+        Item {
+            id,
+            count: 1,
+            names: &[1, 0],
+            names_listpack: len,
+            values: &[0],
+            values_listpack: len,
+        }
+    }
+
     /// Bytes of a node with this entry only, before the entry itself is added.
     fn empty_node(&self) -> usize {
         let (live, dead, end) = (0, 0, 0);

@@ -32,25 +32,25 @@ use super::{Collection, Group, Id, Idempotence, Located, Pending, Retention, Str
 use super::{image, is_same_family};
 use crate::wire::{Reader, put_bytes, put_number, put_signed};
 
-const APPEND: u8 = 1;
-const TRIM: u8 = 2;
-const DELETE: u8 = 3;
-const STATE: u8 = 4;
-const GROUP: u8 = 5;
-const PLACE: u8 = 6;
-const DESTROY: u8 = 7;
-const CONSUMER: u8 = 8;
-const DROP: u8 = 9;
-const DELIVER: u8 = 10;
-const ACKNOWLEDGE: u8 = 11;
-const REPLACE: u8 = 12;
-const RELEASE: u8 = 13;
-const RETAIN: u8 = 14;
-const RECORD: u8 = 15;
-const COUNT: u8 = 16;
-const FORGET: u8 = 17;
-const UNPAGE: u8 = 18;
-const PAGE_OUT: u8 = 19;
+pub(super) const APPEND: u8 = 1;
+pub(super) const TRIM: u8 = 2;
+pub(super) const DELETE: u8 = 3;
+pub(super) const STATE: u8 = 4;
+pub(super) const GROUP: u8 = 5;
+pub(super) const PLACE: u8 = 6;
+pub(super) const DESTROY: u8 = 7;
+pub(super) const CONSUMER: u8 = 8;
+pub(super) const DROP: u8 = 9;
+pub(super) const DELIVER: u8 = 10;
+pub(super) const ACKNOWLEDGE: u8 = 11;
+pub(super) const REPLACE: u8 = 12;
+pub(super) const RELEASE: u8 = 13;
+pub(super) const RETAIN: u8 = 14;
+pub(super) const RECORD: u8 = 15;
+pub(super) const COUNT: u8 = 16;
+pub(super) const FORGET: u8 = 17;
+pub(super) const UNPAGE: u8 = 18;
+pub(super) const PAGE_OUT: u8 = 19;
 
 /// Changes that are made together.
 #[derive(Clone, Debug, Default)]
@@ -275,7 +275,7 @@ pub(super) fn read_ids(
 
 /// The group and consumer that a delta has selected.
 #[derive(Default)]
-struct Scope<'d> {
+pub(super) struct Scope<'d> {
     group: Option<&'d [u8]>,
     consumer: Option<u32>,
 }
@@ -285,23 +285,33 @@ pub(super) fn apply(stream: &mut Stream, delta: &[u8]) -> Result<(), Malformed> 
     let mut reader = Reader::new(delta);
     let mut scope = Scope::default();
     while !reader.is_empty() {
-        match reader.byte()? {
-            change @ APPEND..=STATE => change_stream(stream, change, &mut reader)?,
-            REPLACE => replace(stream, &mut reader)?,
-            change @ RETAIN..=FORGET => change_idempotence(stream, change, &mut reader)?,
-            GROUP => scope = Scope { group: Some(reader.bytes()?), consumer: None },
-            change @ (PLACE | DESTROY) => {
-                change_groups(stream, change, scope.group.ok_or(Malformed)?, &mut reader)?;
-            }
-            PAGE_OUT => {
-                let family = stream.family();
-                change_group(stream, PAGE_OUT, &mut scope, &mut reader)?;
-                if !is_same_family(family, stream.groups.family()) {
-                    return Err(Malformed);
-                }
-            }
-            change => change_group(stream, change, &mut scope, &mut reader)?,
+        apply_step(stream, &mut scope, &mut reader)?;
+    }
+    Ok(())
+}
+
+#[inline(always)]
+pub(super) fn apply_step<'d>(
+    stream: &mut Stream,
+    scope: &mut Scope<'d>,
+    reader: &mut Reader<'d>,
+) -> Result<(), Malformed> {
+    match reader.byte()? {
+        change @ APPEND..=STATE => change_stream(stream, change, reader)?,
+        REPLACE => replace(stream, reader)?,
+        change @ RETAIN..=FORGET => change_idempotence(stream, change, reader)?,
+        GROUP => *scope = Scope { group: Some(reader.bytes()?), consumer: None },
+        change @ (PLACE | DESTROY) => {
+            change_groups(stream, change, scope.group.ok_or(Malformed)?, reader)?;
         }
+        PAGE_OUT => {
+            let family = stream.family();
+            change_group(stream, PAGE_OUT, scope, reader)?;
+            if !is_same_family(family, stream.groups.family()) {
+                return Err(Malformed);
+            }
+        }
+        change => change_group(stream, change, scope, reader)?,
     }
     Ok(())
 }

@@ -8,6 +8,7 @@
 
 pub mod chunk;
 mod delta;
+pub(crate) mod edits;
 mod group;
 mod groups;
 mod id;
@@ -34,6 +35,7 @@ use super::{Collection, Kind};
 use chunk::Chunk;
 pub use chunk::Entry;
 pub use delta::Delta;
+pub use edits::StreamEdit;
 pub use group::{
     Consumer, Cursor, Fetched, Group, IdleEntries, Located, Name, Pending, PendingRange,
     UNKNOWN_READ,

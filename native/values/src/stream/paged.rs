@@ -176,6 +176,8 @@ impl View<'_> {
                     let mut kept = Chunk::copy_of(*chunk);
                     gone.iter().for_each(|&id| _ = kept.remove(id, id));
                     spans.push(kept);
+                } else {
+                    spans.push(Chunk::new(&chunk::Item::blank(gone[0])));
                 }
                 paged.extend(gone);
                 next = at + 1;
@@ -187,6 +189,10 @@ impl View<'_> {
             left = rest;
         }
         if let Some(&greatest) = paged.last() {
+            // Names the entries for readers of the log, who may no longer find the page. The only
+            // effect is to remove each blank entry, after the IDs that it has kept out of a slice.
+            paged.reverse();
+            delta.delete(&paged);
             let state = self.state();
             delta.set_state(state.last, state.added, state.max_deleted.max(greatest));
         }

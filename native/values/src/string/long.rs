@@ -74,7 +74,7 @@ pub fn put_overwrite(delta: &mut Vec<u8>, offset: usize, zeros: usize, bytes: &[
     delta.extend_from_slice(bytes);
 }
 
-pub(super) fn read_overwrite<'b>(reader: &mut Reader<'b>) -> Result<(usize, &'b [u8]), Malformed> {
+pub(crate) fn read_overwrite<'b>(reader: &mut Reader<'b>) -> Result<(usize, &'b [u8]), Malformed> {
     Ok((reader.size()?, reader.bytes()?))
 }
 

@@ -14,6 +14,7 @@ mod long;
 mod pages;
 
 pub use image::StringDecoder;
+pub(crate) use long::read_overwrite;
 pub use long::{LongString, put_overwrite};
 pub use pages::PAGE;
 

@@ -34,7 +34,7 @@ const REPLICAOF: Command = Command {
 /// Defaults for the commands that a Redis replica sends to its master.
 const FROM_REPLICAS: Command = Command {
     flags: &[Admin, NoScript, NoAsyncLoading, NoMulti],
-    summary: "Lets a client such as redis-cli --rdb fetch a snapshot. Replicas are refused.",
+    summary: "Lets a replica follow the server, or redis-cli --rdb fetch a snapshot.",
     of_server: true,
     ..ADMIN_ROW
 };

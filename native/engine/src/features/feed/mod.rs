@@ -4,11 +4,16 @@
 //! returns one record at a time, and needs memory only for that record's key and a bounded value,
 //! however large the frame is.
 
+mod logged;
+mod past;
 mod position;
 mod source;
 mod spaces;
 mod stored;
 
+pub use crate::store::core::ReaderHold;
+pub use logged::{Effect, Logged};
+pub use past::Past;
 pub use position::Position;
 pub use source::Archived;
 pub use stored::Stored;
@@ -78,8 +83,17 @@ pub struct Reader<'a> {
     record: Vec<u8>,
     /// The events of the table at the position, once they are known.
     arrangement: Option<(Vec<Event<'static>>, SpaceTable)>,
-    /// `record` has deltas and pages whatever their length.
-    keeps_changes: bool,
+    kept: Kept,
+}
+
+/// The values that a reader copies.
+#[derive(Clone, Copy)]
+enum Kept {
+    Short,
+    /// Deltas and pages, whatever their length.
+    Changes,
+    /// All but pages and the parts of bases.
+    Values,
 }
 
 impl Engine {
@@ -97,7 +111,7 @@ impl Engine {
         let source = Source::new(self.core(), archived, may_block);
         let (record, arrangement) = (Vec::new(), None);
         let mut reader =
-            Reader { source, position, work: 0, record, arrangement, keeps_changes: false };
+            Reader { source, position, work: 0, record, arrangement, kept: Kept::Short };
         reader.verify_position()?;
         Ok(reader)
     }
@@ -289,9 +303,13 @@ impl Reader<'_> {
         }
         self.work += RECORD_WORK + header.total_len();
         let (key_len, value_len) = (header.key_len as usize, header.value_len as usize);
-        let is_kept = match self.keeps_changes {
-            true => matches!(header.kind, Kind::Delta | Kind::Spaces) || header.space == PAGES,
-            false => value_len <= MAX_VALUE,
+        let is_kept = match self.kept {
+            Kept::Values if header.space == PAGES => header.kind == Kind::Delete,
+            Kept::Values => header.kind != Kind::BasePart,
+            Kept::Changes => {
+                matches!(header.kind, Kind::Delta | Kind::Spaces) || header.space == PAGES
+            }
+            Kept::Short => value_len <= MAX_VALUE,
         };
         let kept = key_len + if is_kept { value_len } else { 0 };
         let mut sum = checksum(address, &head);

@@ -185,7 +185,7 @@ impl<'a> Source<'a> {
     }
 
     /// Replaces the contents of `out`. Never reads past the segment or the committed log.
-    fn read(
+    pub(super) fn read(
         &self,
         address: Lsn,
         len: u64,

@@ -1,6 +1,6 @@
 //! Reads the log as changes of how values are stored, for a store that keeps copies of some.
 
-use super::{Event, FeedError, Reader, spaces};
+use super::{Event, FeedError, Kept, Reader, spaces};
 use crate::Lsn;
 use crate::format::meta::Meta;
 use crate::format::record::Kind;
@@ -46,7 +46,7 @@ impl Reader<'_> {
                 return Ok(Some(Stored::Nothing));
             }
         }
-        self.keeps_changes = true;
+        self.kept = Kept::Changes;
         let mut header = self.read_record()?;
         if header.kind == Kind::Spaces {
             return Ok(Some(match self.next_of_table(&header)? {

@@ -7,7 +7,7 @@ use crate::keyspace::object::{Codec, Decoder, Malformed, Object};
 
 /// An object under construction.
 #[derive(Default)]
-pub(super) struct Assembly {
+pub(crate) struct Assembly {
     decoder: Option<Box<dyn Decoder>>,
     /// Bytes of the image that the decoder has not taken yet; all of them without a decoder.
     rest: Vec<u8>,
@@ -16,7 +16,7 @@ pub(super) struct Assembly {
 
 /// Which part of an image a record holds.
 #[derive(Clone, Copy)]
-pub(super) struct ImagePart {
+pub(crate) struct ImagePart {
     /// With the flags of the record: they say how the image is encoded, and the key's may differ.
     pub meta: Meta,
     pub is_first: bool,
@@ -26,7 +26,7 @@ pub(super) struct ImagePart {
 }
 
 impl Assembly {
-    pub(super) fn add_part(
+    pub(crate) fn add_part(
         &mut self,
         codec: &dyn Codec,
         part: ImagePart,
@@ -59,7 +59,7 @@ impl Assembly {
     }
 
     /// Applies the value of a `Delta` record.
-    pub(super) fn add_delta(&mut self, value: &[u8]) -> Result<(), Malformed> {
+    pub(crate) fn add_delta(&mut self, value: &[u8]) -> Result<(), Malformed> {
         let object = self.object.as_mut().ok_or(Malformed)?;
         let (_, all) = DeltaHead::decode(value).ok_or(Malformed)?;
         changes(all).try_for_each(|change| match change.ok_or(Malformed)? {
@@ -68,7 +68,7 @@ impl Assembly {
         })
     }
 
-    pub(super) fn finish(self) -> Result<Box<dyn Object>, Malformed> {
+    pub(crate) fn finish(self) -> Result<Box<dyn Object>, Malformed> {
         self.object.ok_or(Malformed)
     }
 }

@@ -8,7 +8,7 @@
 //! All records of a chain count as live. Compaction never moves one: it has a new base written
 //! instead.
 
-mod assembly;
+pub(crate) mod assembly;
 pub(crate) mod follow;
 mod journal;
 mod large;

@@ -206,6 +206,7 @@ impl<'c> RecordFilter<'c> {
     fn is_to_expire(&self, shard: &Shard, end: End, now_ms: u64) -> bool {
         end.is_over(now_ms)
             && self.core.expiry.is_sweeping()
+            && !self.core.logs_expired_keys()
             && !self.core.log.expiry_holds.any()
             && !shard.is_reserved()
     }

@@ -5,6 +5,7 @@ use std::cell::LazyCell;
 use crossbeam_epoch as epoch;
 
 use crate::format::address::{ChainLocation, disk_record, is_in_log};
+use crate::format::error::WriteError;
 use crate::format::meta::{Change, End};
 use crate::keyspace::index::EXPIRY_UNIT_S;
 use crate::keyspace::missing::{Missing, Part};
@@ -40,6 +41,7 @@ pub(crate) fn sweep_table(
     let durable = core.log.durable();
     let follows = |change| core.expiry.observer().follows_expiry(change);
     let follows = [follows(Change::Expired), follows(Change::Emptied)];
+    let logs_keys = core.logs_expired_keys();
     let guard = epoch::pin();
     let mut removed = ExpiryCounts::default();
     // Logged before the first key is removed: a reader that misses the key must wait for the mark.
@@ -72,36 +74,46 @@ pub(crate) fn sweep_table(
                 return true;
             }
         }
-        if follows[usize::from(of_contents)] {
-            let record = core.record(slot.address(), &guard);
-            match (chain, record) {
-                (Some(chain), _) => core.note_expired(number, &chain.key, chain.meta.end()),
+        let is_reported = follows[usize::from(of_contents)];
+        let mut tombstone = None;
+        if is_reported || logs_keys {
+            let named = match (chain, core.record(slot.address(), &guard)) {
+                (Some(chain), _) => Some((&*chain.key, chain.meta.end())),
                 (None, Some(record)) => {
                     // SAFETY: the shard is locked, and the guard keeps the record's memory.
                     let (key, _) = unsafe { record.content(&record.header()) };
-                    core.note_expired(number, key, record.header().end());
+                    Some((key, record.header().end()))
                 }
-                (None, None) => match name() {
-                    Some(name) => core.note_expired(number, &name.key, name.meta.end()),
-                    // Corrupt, and without a key there is nothing to report.
-                    None if lost.is_some() || is_exact => {}
-                    None => {
-                        missing.add(part, space.id, *slot, Part::Name);
-                        return true;
+                (None, None) => name().map(|name| (&*name.key, name.meta.end())),
+            };
+            match named {
+                Some((key, end)) => {
+                    match logs_keys.then(|| core.log_expired((part, space.id), key, &guard)) {
+                        Some(Err(WriteError::Busy)) if !is_exact => return true,
+                        logged => tombstone = logged.and_then(Result::ok),
                     }
-                },
+                    if is_reported {
+                        core.note_expired(number, key, end);
+                    }
+                }
+                // Corrupt, and without a key there is nothing to report.
+                None if lost.is_some() || is_exact => {}
+                None => {
+                    missing.add(part, space.id, *slot, Part::Name);
+                    return true;
+                }
             }
         }
         if let Some(tally) = space.tally.as_mut().filter(|tally| tally.covers(slot.hash())) {
             let sources = Sources { chains: &space.chains, names, live };
             let is_named = core.untally_in(tally, &sources, *slot, None, &guard).is_some();
             // A key that has just been reported must not be reported again.
-            if !(is_named || lost.is_some() || is_exact || follows[usize::from(of_contents)]) {
+            if !(is_named || lost.is_some() || is_exact || is_reported || logs_keys) {
                 missing.add(part, space.id, *slot, Part::Name);
                 return true;
             }
         }
-        view.note_deletion(slot.hash(), *mark);
+        view.note_deletion(slot.hash(), tombstone.unwrap_or_else(|| *mark));
         removed.add(*slot);
         let changed = chain.map_or(slot.address(), |chain| chain.changed);
         core.leave(live, &mut space.chains, *slot, &guard);

@@ -14,10 +14,8 @@ use std::sync::Arc;
 use crate::base::io::OpenMode;
 use crate::format::names::MANIFEST_FILE;
 use crate::store::access::{Access, Entry, LogOrderEntry};
-use crate::store::core::Core;
-use crate::{
-    Engine, Meta, Object, OpenError, Options, PageError, PageId, PageReader, PageSource, ReadError,
-};
+use crate::store::pages::CopiedPages;
+use crate::{Engine, Meta, Object, OpenError, Options, PageSource, ReadError};
 pub use copy::TemporaryCopy;
 
 /// Keys whose records are fetched together.
@@ -85,7 +83,7 @@ impl ReadOnlyStore {
         let total = self.enter(now_ms).len(space);
         let limit = MIN_PASS_KEYS.max(total.div_ceil(MAX_PASSES)) as usize;
         let (mut last, mut left) = (None, total);
-        let mut pages = CopiedPages { core: self.engine.core(), page: None };
+        let mut pages = CopiedPages::new(self.engine.core());
         let unnamed = |cause| ScanError { key: None, cause };
         while left > 0 {
             let entries = self.enter(now_ms).next_in_log_order(space, last, limit);
@@ -181,22 +179,4 @@ impl OwnedValue {
             None => Entry { meta: self.meta, value: &self.bytes, object: None, idle_seconds: 0 },
         }
     }
-}
-
-/// Reads pages without keeping the epoch pinned. Pages of a read-only store are never deleted.
-struct CopiedPages<'e> {
-    core: &'e Core,
-    page: Option<(PageId, Vec<u8>)>,
-}
-
-impl PageSource for CopiedPages<'_> {
-    fn read(&mut self, id: PageId) -> Result<&[u8], PageError> {
-        let page = match self.page.take() {
-            Some(page) if page.0 == id => page,
-            _ => (id, PageReader::new(self.core, true).read(id)?.to_vec()),
-        };
-        Ok(&self.page.insert(page).1)
-    }
-
-    fn read_ahead(&mut self, _: &mut dyn Iterator<Item = PageId>) {}
 }

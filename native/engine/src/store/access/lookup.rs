@@ -213,7 +213,13 @@ impl<'e> Locked<'_, 'e> {
         let logged = if self.access.is_expiry_held() || core.log.follows() {
             None
         } else if end.is_over(core.expiry_limit_ms()) {
-            Some(core.expiry.marks().log(&core.log, end.at_ms + 1, &self.access.guard))
+            let guard = &self.access.guard;
+            let log = || core.log_expired((key.shard, self.space(key).id), key.bytes, guard);
+            match core.logs_expired_keys().then(log) {
+                Some(Ok(position)) => Some(position),
+                Some(Err(crate::WriteError::Busy)) => None,
+                _ => Some(core.expiry.marks().log(&core.log, end.at_ms + 1, guard)),
+            }
         } else {
             // The clock may be wrong, and a mark would cover every key that expires earlier.
             self.log_tombstone(key, found)

@@ -20,6 +20,14 @@ pub struct PinnedObject {
 }
 
 impl PinnedObject {
+    pub(crate) fn of(core: &Arc<Core>, meta: Meta, object: &dyn Object) -> Option<PinnedObject> {
+        let root: Arc<dyn Object> = object.snapshot()?.into();
+        if root.paged().is_some_and(|paged| paged.footprint().family != 0) {
+            core.collections.pages().readers.lock().push(Arc::clone(&root));
+        }
+        Some(PinnedObject { core: Arc::downgrade(core), meta, root, defers_free: false })
+    }
+
     /// The key's entry at the time of the snapshot.
     pub fn entry(&self) -> Entry<'_> {
         Entry::of_object(self.meta, &*self.root, 0)
@@ -50,19 +58,8 @@ impl Locked<'_, '_> {
         key: &Key<'_>,
     ) -> Result<Option<PinnedObject>, ReadError> {
         debug_assert!(std::ptr::eq(self.core(), &**core), "the key is of another store");
-        let Some(entry) = self.peek(key)? else { return Ok(None) };
-        let Some(root) = entry.object.and_then(Object::snapshot) else { return Ok(None) };
-        let root: Arc<dyn Object> = root.into();
-        if root.paged().is_some_and(|paged| paged.footprint().family != 0) {
-            // Under the key's lock, so that the collector finds the root in one place or the other.
-            core.collections.pages().readers.lock().push(Arc::clone(&root));
-        }
-        Ok(Some(PinnedObject {
-            core: Arc::downgrade(core),
-            meta: entry.meta,
-            root,
-            defers_free: false,
-        }))
+        // Under the key's lock, so that the collector finds the root in one place or the other.
+        Ok(self.peek(key)?.and_then(|entry| PinnedObject::of(core, entry.meta, entry.object?)))
     }
 }
 

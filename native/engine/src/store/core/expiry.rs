@@ -3,14 +3,19 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use crossbeam_epoch::Guard;
 use ferric_runtime::sync::Mutex;
 
 use super::Core;
+use crate::Lsn;
+use crate::format::error::WriteError;
 use crate::format::meta::End;
 use crate::log::counters::Counters;
 use crate::log::expiry_mark::MarkWriter;
+use crate::log::{Tier, Write};
 use crate::store::observer::{Changed, Observer};
 use crate::store::options::Options;
+use crate::store::pages::keys::UNCHANGED;
 
 /// If the clock is at most this far behind the expiry marks, time stands still until it catches up.
 const MAX_STANDSTILL_MS: u64 = 1_000;
@@ -75,6 +80,29 @@ impl Core {
             self.log.pause_writes();
         }
         is_behind
+    }
+
+    /// Whether expired keys get tombstones; see [`Observer::repeats_log`].
+    pub(crate) fn logs_expired_keys(&self) -> bool {
+        !self.log.follows() && self.expiry.observer().repeats_log()
+    }
+
+    /// Logs the tombstone of an expired key, which the change feed skips, and returns the position
+    /// after it. The key's shard is locked, and `space` is a generation.
+    pub(crate) fn log_expired(
+        &self,
+        (shard, space): (u16, u32),
+        key: &[u8],
+        guard: &Guard,
+    ) -> Result<Lsn, WriteError> {
+        // Reads must not wait for a log that has no space.
+        if self.log.admission.is_refusing() {
+            return Err(WriteError::Full);
+        }
+        let writes = [UNCHANGED, Write { space, key, ..UNCHANGED }];
+        let mut position = 0;
+        self.log.append_in((shard, Tier::Delete), &writes, guard, |_, at| position = at + 1)?;
+        Ok(position)
     }
 
     /// Notes a key that has expired and is removed in the background, under its shard's lock.

@@ -38,6 +38,7 @@ use keyspace::Keyspace;
 pub(crate) use name_lookup::HintState;
 use residency::Residency;
 pub(crate) use retention::LogHolds;
+pub use retention::ReaderHold;
 use retention::Retention;
 pub(crate) use spaces::KeySpaces;
 use storage::Storage;

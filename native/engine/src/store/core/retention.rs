@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use ferric_runtime::sync::Mutex;
 
@@ -19,6 +20,8 @@ pub(crate) struct Retention {
     /// See [`Retention::read_from`].
     read_from: AtomicU64,
     pins: Pins,
+    /// See [`ReaderHold`].
+    readers: Mutex<Vec<Weak<AtomicU64>>>,
     /// The log segments that new records may refer to.
     segments: RetainedSegments,
     /// See [`Options::replayable`]. Always set in a cluster.
@@ -28,12 +31,27 @@ pub(crate) struct Retention {
     leaving: Mutex<Vec<Range<u64>>>,
 }
 
+/// The address from which a reader in this process needs the log.
+pub struct ReaderHold(Arc<AtomicU64>);
+
+impl ReaderHold {
+    /// The address.
+    pub fn get(&self) -> Lsn {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Releases the log before `address`.
+    pub fn set(&self, address: Lsn) {
+        self.0.store(address, Ordering::Relaxed);
+    }
+}
+
 impl Retention {
     pub(super) fn new(options: &Options) -> Retention {
-        let (read_from, pins, segments, leaving) = Default::default();
+        let (read_from, pins, readers, segments, leaving) = Default::default();
         let required_from = u64::MAX.into();
         let is_replayable = options.replayable || options.replication.is_some();
-        Retention { required_from, read_from, pins, segments, is_replayable, leaving }
+        Retention { required_from, read_from, pins, readers, segments, is_replayable, leaving }
     }
 
     #[inline]
@@ -49,6 +67,20 @@ impl Retention {
     #[inline]
     pub(crate) fn is_replayable(&self) -> bool {
         self.is_replayable
+    }
+
+    pub(crate) fn hold_for_reader(&self, address: Lsn) -> ReaderHold {
+        let hold = Arc::new(AtomicU64::new(address));
+        let mut readers = self.readers.lock();
+        readers.retain(|reader| reader.strong_count() > 0);
+        readers.push(Arc::downgrade(&hold));
+        ReaderHold(hold)
+    }
+
+    fn oldest_reader(&self) -> Lsn {
+        let readers = self.readers.lock();
+        let addresses = readers.iter().filter_map(|it| Some(it.upgrade()?.load(Ordering::Relaxed)));
+        addresses.min().unwrap_or(Lsn::MAX)
     }
 
     pub(crate) fn require_from(&self, address: Lsn) {
@@ -91,6 +123,7 @@ impl Core {
         // A follower keeps what its leader keeps.
         let ask = || observer.needs_log_from(&mut Access::new(self, self.time.now_ms()));
         let preferred = leads.then(ask).flatten().unwrap_or(Lsn::MAX);
+        let preferred = preferred.min(self.retention.oldest_reader());
         if leads {
             self.retention.read_from.store(durable.min(pinned).min(preferred), Ordering::Relaxed);
         }

@@ -18,8 +18,8 @@ use crate::keyspace::object::{Image, LiveImage, Object};
 use crate::keyspace::shard::{Shard, Space};
 use crate::log::Write;
 use crate::log::counters::Counters;
-use crate::store::core::Core;
-use crate::store::pages::keys::UNCHANGED;
+use crate::store::core::{Core, long_hash};
+use crate::store::pages::keys::{REBASED, UNCHANGED};
 
 /// The longest image that is written at once, under the lock.
 pub(crate) const SMALL_IMAGE: u64 = 64 << 10;
@@ -117,6 +117,22 @@ impl Core {
         (heap.used() > 0).then(|| self.image_space(heap.large().largest()))
     }
 
+    /// The value of the marker [`REBASED`].
+    pub(crate) fn base_digest(&self, tag: u8, expiry_ms: u64, image: &[u8]) -> [u8; 8] {
+        let seed = long_hash(self.keyspace.hash_seed() ^ expiry_ms, &[tag]);
+        long_hash(seed, image).to_le_bytes()
+    }
+
+    /// Appends a `Put` that leaves its value as it is.
+    fn append_base(&self, write: Write<'_>, address: &mut u64) -> Result<(), WriteError> {
+        let placed = |_, at| *address = at;
+        if !self.expiry.observer().repeats_log() {
+            return self.log.append(&[write], &epoch::pin(), placed);
+        }
+        let lead = &self.base_digest(write.tag, write.expiry_ms, write.value);
+        self.log.append(&[Write { lead, ..REBASED }, write], &epoch::pin(), placed)
+    }
+
     /// Writes the image of an object as a `Put`, at once. On failure the chain is unchanged.
     pub(crate) fn rewrite_small(
         &self,
@@ -137,9 +153,10 @@ impl Core {
             Write { kind: Kind::Put, space: space.id, tag, expiry_ms, key, lead: &[], value };
         let (mut address, len) = (0, write.total_len());
         // Writing pages also makes a root's base due, long after its last change.
-        let writes = [UNCHANGED, write];
-        let writes = &writes[usize::from(!self.is_root(chain.meta))..];
-        let written = self.log.append(writes, &epoch::pin(), |_, at| address = at);
+        let written = match self.is_root(chain.meta) {
+            true => self.log.append(&[UNCHANGED, write], &epoch::pin(), |_, at| address = at),
+            false => self.append_base(write, &mut address),
+        };
         if written.is_err() {
             chain.rewrite_at = chain.records.deltas.count.saturating_add(RETRY_AFTER_DELTAS);
             return written;
@@ -309,7 +326,7 @@ impl BaseRewrite {
         let write =
             Write { kind: Kind::Put, space: *id, tag: self.tag, expiry_ms, key, lead: &[], value };
         let (mut address, len) = (0, write.total_len());
-        match core.log.append(&[write], &epoch::pin(), |_, at| address = at) {
+        match core.append_base(write, &mut address) {
             Ok(()) => {}
             Err(WriteError::Busy) => return Some(RewriteOutcome::Busy),
             Err(_) => return Some(RewriteOutcome::Refused),

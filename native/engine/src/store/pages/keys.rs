@@ -35,6 +35,10 @@ pub(crate) const UNCHANGED: Write<'static> = Write {
     value: &[],
 };
 
+/// Precedes a new base of a value that is not a root. A write in the same frame may take the place
+/// of such a record, so the marker's value is the [digest](Core::base_digest) of the base.
+pub(crate) const REBASED: Write<'static> = Write { key: b"rebased", ..UNCHANGED };
+
 pub(crate) type PageKey = [u8; FAMILY_END + 16];
 
 /// A parsed key of the page key space.

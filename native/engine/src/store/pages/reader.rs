@@ -228,13 +228,18 @@ impl<'e> PageReader<'e> {
 
     /// The value of the record at `address`, if that is intact and has this key.
     fn load(&self, address: u64, key: &PageKey) -> Result<Option<Vec<u8>>, PageError> {
-        let Some(place) = self.core.locate(address) else { return Ok(None) };
-        let remote = self.core.storage.remote().offload().zip(RemoteFile::of(&*place.file));
+        Ok(Self::read_record(self.core, address)?.and_then(|bytes| value_of(bytes, address, key)))
+    }
+
+    /// The unverified bytes of the record at `address`, from the disk or the cloud tier.
+    pub(crate) fn read_record(core: &Core, address: u64) -> Result<Option<Vec<u8>>, PageError> {
+        let Some(place) = core.locate(address) else { return Ok(None) };
+        let remote = core.storage.remote().offload().zip(RemoteFile::of(&*place.file));
         let read = |len: usize| {
             let mut bytes = vec![0; len];
             let outcome = match remote {
                 Some((cloud, file)) => {
-                    cloud.read(self.core, file, &mut bytes, (place.offset, time::now()))
+                    cloud.read(core, file, &mut bytes, (place.offset, time::now()))
                 }
                 None => place.file.read_exact_at(&mut bytes, place.offset),
             };
@@ -253,7 +258,7 @@ impl<'e> PageReader<'e> {
         let Some(len) = len.filter(|len| place.offset + *len as u64 <= place.end) else {
             return Ok(None);
         };
-        Ok(read(len)?.and_then(|bytes| value_of(bytes, address, key)))
+        read(len)
     }
 }
 
@@ -334,4 +339,28 @@ impl PageSource for PageReader<'_> {
             self.core.residency.fetcher().fetch(wanted, Box::new(|| {}));
         }
     }
+}
+
+/// Reads pages without keeping the epoch pinned.
+pub(crate) struct CopiedPages<'e> {
+    core: &'e Core,
+    page: Option<(PageId, Vec<u8>)>,
+}
+
+impl CopiedPages<'_> {
+    pub(crate) fn new(core: &Core) -> CopiedPages<'_> {
+        CopiedPages { core, page: None }
+    }
+}
+
+impl PageSource for CopiedPages<'_> {
+    fn read(&mut self, id: PageId) -> Result<&[u8], PageError> {
+        let page = match self.page.take() {
+            Some(page) if page.0 == id => page,
+            _ => (id, PageReader::new(self.core, true).read(id)?.to_vec()),
+        };
+        Ok(&self.page.insert(page).1)
+    }
+
+    fn read_ahead(&mut self, _: &mut dyn Iterator<Item = PageId>) {}
 }

@@ -349,6 +349,14 @@ fn replication(text: &mut Text, ctx: &mut Context<'_, '_>) {
             "slave{n}:ip={ip},port={port},state=online,offset={offset},lag={lag}"
         ));
     }
+    // Not as `slave0`, where clients look for servers to read from.
+    let served = ctx.caller.server.node.replicas.describe(ctx.caller.server.engine().written());
+    if ctx.caller.server.config().tunables().serves_replicas() {
+        text.field("served_replicas", served.len());
+    }
+    for (n, line) in served.iter().enumerate() {
+        text.line(format_args!("served_replica{n}:{line}"));
+    }
     text.field("master_failover_state", "no-failover");
     let own = (ctx.caller.server.run_id(), ctx.caller.server.replication_offset());
     let (id, offset) = source.as_ref().and_then(|source| source.history()).unwrap_or(own);

@@ -89,7 +89,7 @@ impl Server {
             return Progress::of(self.continue_streamed(session, (bytes, out), long, now_us));
         }
         if let Some(write_output) = session.output_source {
-            return Progress::of(write_output(self, session, out));
+            return Progress::of(write_output(self, session, bytes, out));
         }
         let (start, permit) = (out.len(), self.permit_call(session));
         if std::mem::take(&mut session.runs_ahead) && !permit.leads {

@@ -5,13 +5,15 @@ use crate::base::control::Control;
 use crate::base::progress::Next;
 use crate::node::server::Server;
 use crate::node::session::Session;
-use crate::state::export::queue::{Event, MAX_CHUNK_BYTES};
-
-/// How long to wait for a client to read, if its connection does not do the waiting.
-const POLL_MS: u64 = 2;
+use crate::state::export::queue::{Event, MAX_CHUNK_BYTES, POLL_MS};
 
 /// Appends the next chunk of a session's export to `out`.
-pub(crate) fn next_chunk(server: &Server, session: &mut Session, out: &mut Vec<u8>) -> Next {
+pub(crate) fn next_chunk(
+    server: &Server,
+    session: &mut Session,
+    _input: &[u8],
+    out: &mut Vec<u8>,
+) -> Next {
     // With `client-output-buffer-limit normal`, a connection does not wait for its client.
     if session.client().output_bytes() > MAX_CHUNK_BYTES {
         return Next::Control(Control::Sleep(POLL_MS));

@@ -1,6 +1,5 @@
 //! The thread that exports a running store.
 
-use std::io::{self, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::atomic::AtomicU64;
@@ -17,7 +16,7 @@ use super::slots::{Slot, take_export_slot};
 use super::walk::Source;
 use super::{MAX_MEMORY, OutputFile, Request};
 use crate::node::server::Server;
-use crate::state::export::queue::{ClientSink, Event, Shared, Transfer};
+use crate::state::export::queue::{ClientSink, CountingSink, Event, Shared, Transfer};
 use crate::state::export::summary::{Error, Summary};
 
 /// How long a follower may take to catch up with its leader.
@@ -30,6 +29,10 @@ pub(crate) enum Destination {
     Client,
     /// Streamed to the client after its length, which takes an extra pass to compute.
     ClientWithLength,
+    /// Like `ClientWithLength`, for a replica with so many databases that then follows the log.
+    Replica {
+        databases: u16,
+    },
     File(PathBuf),
     /// The file of SAVE and BGSAVE.
     Save(SaveFile),
@@ -83,19 +86,6 @@ impl Transfer {
     }
 }
 
-struct CountingSink(Arc<AtomicU64>);
-
-impl Write for CountingSink {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.fetch_add(bytes.len() as u64, Relaxed);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
 impl Task {
     /// Runs the export. On return, the temporary copy is removed and the slot is free.
     fn run(self, shared: &Arc<Shared>) -> Result<Summary, Error> {
@@ -112,7 +102,11 @@ impl Task {
         }
         // A cluster node may reopen its store meanwhile, and needs the old engine's memory then.
         drop(engine);
-        let source = super::open(&options, databases).map_err(Error::failed)?;
+        let mut source = super::open(&options, databases).map_err(Error::failed)?;
+        if matches!(destination, Destination::Replica { .. }) {
+            // The log may yet renew what has expired by now, and otherwise deletes it.
+            source.now_ms = 0;
+        }
         write(&source, request, destination, shared)
     }
 }
@@ -133,6 +127,11 @@ fn write(
             return file.write(length_of(source, request)?, |sink| source.write(request, sink));
         }
         Destination::ClientWithLength => shared.push(Event::Length(length_of(source, request)?)),
+        Destination::Replica { databases } => {
+            source.check_for_replica(databases)?;
+            let position = source.store.engine().feed_position(0, true).map_err(Error::failed)?;
+            shared.push(Event::Start { position, length: length_of(source, request)? });
+        }
         Destination::Client => {}
     }
     source.write(request, Box::new(ClientSink(Arc::clone(shared))))

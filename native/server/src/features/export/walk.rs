@@ -10,19 +10,17 @@ use ferric_commands::Fault;
 use ferric_commands::families::dump::{Encoding, Loss, write_value};
 use ferric_commands::slot::slot_of;
 use ferric_engine::{Entry, PageSource, ReadError, ReadOnlyStore, ScanError};
-use ferric_rdb::encode::{NodeSize, Writer};
+use ferric_rdb::encode::Writer;
 use ferric_sharding::SlotSet;
 
 use super::Request;
-use crate::state::export::summary::{Error, Losses, Summary, key_name};
+use crate::state::export::LIST_NODE;
+use crate::state::export::summary::{Error, Losses, Summary, beyond_databases, key_name};
 use crate::state::groups;
 use crate::state::replicaof::records::is_partial_copy;
 use crate::state::scripts::stored;
 use crate::state::search::definitions;
 use crate::state::search::documents::retry_until_loaded;
-
-/// Redis's default for `list-max-listpack-size`.
-const LIST_NODE: NodeSize = NodeSize::Bytes(8 << 10);
 
 /// A store, and the time against which expiry is checked.
 pub(super) struct Source {
@@ -60,7 +58,9 @@ impl Source {
         }
         let mut writer = Writer::file(target.flavor.file_version(), sink);
         writer.auxiliary("ferricstore-ver", env!("CARGO_PKG_VERSION"));
-        writer.auxiliary("ctime", (now_ms / 1000).to_string());
+        if now_ms != 0 {
+            writer.auxiliary("ctime", (now_ms / 1000).to_string());
+        }
         let mut libraries = stored::read(engine, now_ms, engine.shards() as u16)
             .map_err(|why| Error::Failed(format!("cannot read the function libraries: {why}")))?
             .texts;
@@ -85,6 +85,24 @@ impl Source {
         walk.writer.end_file().map_err(|error| Error::Failed(format!("cannot write: {error}")))?;
         let (group, slots) = (record.id, record.is_sharded().then_some(record.slots));
         Ok(Summary { keys: walk.keys, libraries: libraries.len() as u64, left_out, slots, group })
+    }
+
+    /// Checks that a replica with so many databases can follow the log after this store.
+    pub(super) fn check_for_replica(&self, databases: u16) -> Result<(), Error> {
+        if groups::stored::read(self.store.engine()).map_err(Error::Failed)?.has_foreign_keys() {
+            return Err(Error::failed(
+                "slots are moving to or from this group; the copy starts again after the move",
+            ));
+        }
+        let mut found = None;
+        for db in databases..self.databases {
+            // A key that cannot be read fails the export itself.
+            _ = self.store.for_each(db, self.now_ms, &mut |key, _, _| {
+                found = Some(Error::Unsupported(beyond_databases(databases, db, key)));
+                ControlFlow::Break(())
+            });
+        }
+        found.map_or(Ok(()), Err)
     }
 
     fn write_search_indexes(&self, writer: &mut Writer) -> Result<(), Error> {

@@ -39,6 +39,7 @@ use crate::state::groups::Groups;
 use crate::state::job_status::JobStatus;
 use crate::state::pubsub::PubSub;
 use crate::state::replicaof;
+use crate::state::replicas::Replicas;
 use crate::state::scripts::Scripts;
 use crate::state::statistics::Stats;
 use crate::state::statistics::observation::Observation;
@@ -95,6 +96,7 @@ pub(crate) struct Node {
     /// The largest `used_memory` that has been seen, in bytes. It is sampled once a second.
     pub(crate) memory_peak: AtomicU64,
     pub(crate) export_slots: Slots,
+    pub(crate) replicas: Replicas,
     pub(crate) saving: Saving,
     /// The runs of BGSAVE and of BGREWRITEAOF.
     pub(crate) saves: JobStatus,
@@ -142,6 +144,7 @@ impl Node {
             run_id: random_hex(),
             memory_peak: AtomicU64::new(0),
             export_slots: Default::default(),
+            replicas: Replicas::default(),
             saving: Saving::default(),
             saves: JobStatus::default(),
             rewrites: JobStatus::default(),

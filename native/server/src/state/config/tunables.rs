@@ -45,4 +45,20 @@ pub struct Tunables {
     pub feed_retention: Limit,
     /// Whether the connection to a migration's source uses TLS.
     pub tls_replication: Limit,
+    /// Whether replicas are served.
+    pub serve_replicas: Limit,
+    /// The index of the choice in `serve-replicas-target`.
+    pub replica_target: Limit,
+    /// Whether replicas have the modules.
+    pub replica_modules: Limit,
+    /// The number of databases that replicas have.
+    pub replica_databases: Limit,
+    /// Maximum bytes of log that wait for a replica.
+    pub replica_max_lag: Limit,
+}
+
+impl Tunables {
+    pub(crate) fn serves_replicas(&self) -> bool {
+        self.serve_replicas.get() != 0
+    }
 }

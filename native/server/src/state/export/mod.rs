@@ -8,14 +8,20 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
+use ferric_rdb::encode::NodeSize;
 use ferric_resp::{Encoder, Protocol};
 use ferric_runtime::sync::Mutex;
 
+use crate::state::replicas::Introduction;
+use crate::state::replicas::link::Attachment;
 use queue::{Event, Transfer};
 use summary::{Error, Summary};
 
 /// Each export has a copy of the index in memory.
 pub(crate) const MAX_EXPORTS: usize = 2;
+
+/// Redis's default for `list-max-listpack-size`.
+pub(crate) const LIST_NODE: NodeSize = NodeSize::Bytes(8 << 10);
 
 /// Which directories are in use.
 #[derive(Default)]
@@ -55,7 +61,9 @@ pub(crate) struct ExportState {
     pub(crate) reads_eof_mark: bool,
     pub(crate) is_rdb_only: bool,
     pub(crate) is_functions_only: bool,
+    pub(crate) introduction: Introduction,
     pub(crate) stream: Option<Box<Stream>>,
+    pub(crate) replica: Option<Box<Attachment>>,
 }
 
 pub(crate) struct Stream {
@@ -91,7 +99,7 @@ impl Framing {
     pub(crate) fn put(&mut self, event: &Event, out: &mut Vec<u8>, protocol: Protocol) {
         let mut reply = Encoder::with_buffer(std::mem::take(out), protocol);
         match (self, event) {
-            (Framing::Replies, Event::Length(_)) => {}
+            (Framing::Replies, Event::Length(_)) | (_, Event::Start { .. }) => {}
             (Framing::Replies, Event::Chunk(chunk)) => reply.bulk(chunk),
             (Framing::Replies, Event::End(Ok(summary))) => put_summary(&mut reply, summary),
             (Framing::Replies | Framing::Sync { head: Some(_), .. }, Event::End(Err(error))) => {

@@ -3,10 +3,11 @@
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
+use ferric_engine::feed::Position;
 use ferric_runtime::sync::{Condvar, Mutex};
 
 use super::summary::{Error, Summary};
@@ -18,9 +19,17 @@ const MAX_CHUNKS: usize = 4;
 /// An export fails if its client reads nothing for this long, because it pins disk space.
 const SEND_TIMEOUT: Duration = Duration::from_secs(300);
 
+/// How long to wait for a client to read, if its connection does not do the waiting.
+pub(crate) const POLL_MS: u64 = 2;
+
 /// The next item for the client.
 pub(crate) enum Event {
     Length(u64),
+    /// For a replica: where in the log the file ends, and its length.
+    Start {
+        position: Position,
+        length: u64,
+    },
     Chunk(Vec<u8>),
     End(Result<Summary, Error>),
 }
@@ -96,6 +105,19 @@ impl Write for ClientSink {
         let chunk = &bytes[..bytes.len().min(MAX_CHUNK_BYTES)];
         shared.push(Event::Chunk(chunk.to_vec()));
         Ok(chunk.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+pub(crate) struct CountingSink(pub(crate) Arc<AtomicU64>);
+
+impl Write for CountingSink {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.fetch_add(bytes.len() as u64, Relaxed);
+        Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {

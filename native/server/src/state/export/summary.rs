@@ -93,3 +93,8 @@ pub(crate) fn key_name(db: u16, key: &[u8]) -> String {
     let more = if key.len() > MAX_NAME_BYTES { "..." } else { "" };
     format!("db {db} \"{}\"{more}", key[..key.len().min(MAX_NAME_BYTES)].escape_ascii())
 }
+
+/// Says that a key is in a database that a replica with so many `databases` lacks.
+pub(crate) fn beyond_databases(databases: u16, db: u16, key: &[u8]) -> String {
+    format!("a replica with {databases} databases cannot hold {}", key_name(db, key))
+}

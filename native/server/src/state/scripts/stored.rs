@@ -22,6 +22,11 @@ fn key_of(name: &[u8]) -> Vec<u8> {
     [LIBRARY, name].concat()
 }
 
+/// The name of the library that a reserved key holds, if it holds one.
+pub(crate) fn library_name(key: &[u8]) -> Option<&[u8]> {
+    key.strip_prefix(LIBRARY)
+}
+
 /// The stored libraries.
 pub(crate) struct Stored {
     pub(super) version: u64,

@@ -1,0 +1,152 @@
+//! Encodes commands and whole values for a replica.
+//!
+//! Nothing here reports that the link has ended. The bytes are then dropped, and the thread finds
+//! out after its round.
+
+use std::io::Write;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+use ferric_commands::families::dump::{Encoding, write_value};
+use ferric_commands::{Fault, Outcome};
+use ferric_engine::{Entry, PageSource};
+use ferric_rdb::encode::Writer;
+use ferric_rdb::payload;
+use ferric_resp::{Encoder, Protocol};
+use ferric_values::{Kind, registry};
+
+use super::pipe::Pipe;
+use crate::state::export::LIST_NODE;
+use crate::state::export::queue::{CountingSink, MAX_CHUNK_BYTES};
+use crate::state::replicas::link::{End, Part};
+
+pub(super) struct Output {
+    pub pipe: Pipe,
+    buffer: Encoder,
+    /// The offset at which the buffer begins.
+    flushed: u64,
+    /// The database of the next commands, and the one that the replica has selected.
+    pub db: u16,
+    selected: Option<u16>,
+    is_in_transaction: bool,
+}
+
+/// A number as an argument.
+pub(super) fn number(value: impl ToString) -> Vec<u8> {
+    value.to_string().into_bytes()
+}
+
+impl Output {
+    pub(super) fn new(pipe: Pipe, offset: u64) -> Output {
+        let buffer = Encoder::with_buffer(Vec::new(), Protocol::Resp2);
+        Output { pipe, buffer, flushed: offset, db: 0, selected: None, is_in_transaction: false }
+    }
+
+    /// The replica's offset after the commands so far.
+    pub(super) fn offset(&self) -> u64 {
+        self.flushed + self.buffer.len() as u64
+    }
+
+    pub(super) fn flush(&mut self) {
+        _ = self.pipe.send(Part::Commands, self.buffer.as_slice());
+        self.flushed = self.offset();
+        self.buffer.clear();
+    }
+
+    /// Adds a command that needs neither a transaction nor a database.
+    pub(super) fn bare(&mut self, args: &[&[u8]]) {
+        self.buffer.array(args.len());
+        self.args(args);
+    }
+
+    /// Adds a command to the round's transaction.
+    pub(super) fn command(&mut self, args: &[&[u8]]) {
+        self.begin(args, 0);
+    }
+
+    /// Like [`Output::command`], with `more` arguments to follow.
+    pub(super) fn begin(&mut self, args: &[&[u8]], more: usize) {
+        if !std::mem::replace(&mut self.is_in_transaction, true) {
+            self.bare(&[b"MULTI"]);
+        }
+        if self.selected.replace(self.db) != Some(self.db) {
+            self.bare(&[b"SELECT", &number(self.db)]);
+        }
+        self.buffer.array(args.len() + more);
+        self.args(args);
+    }
+
+    pub(super) fn args(&mut self, args: &[&[u8]]) {
+        for arg in args {
+            if arg.len() < MAX_CHUNK_BYTES {
+                self.buffer.bulk(arg);
+            } else {
+                self.long_arg(arg.len() as u64, |pipe| _ = pipe.send(Part::Commands, arg));
+            }
+        }
+        if self.buffer.len() >= MAX_CHUNK_BYTES {
+            self.flush();
+        }
+    }
+
+    fn long_arg(&mut self, len: u64, send: impl FnOnce(&Pipe)) {
+        self.buffer.raw(format!("${len}\r\n").as_bytes());
+        self.flush();
+        send(&self.pipe);
+        self.flushed += len;
+        self.buffer.raw(b"\r\n");
+    }
+
+    pub(super) fn commit(&mut self) {
+        if std::mem::take(&mut self.is_in_transaction) {
+            self.bare(&[b"EXEC"]);
+        }
+    }
+
+    /// Gives a key a value and its expiry. On an error, nothing has been added.
+    pub(super) fn value(
+        &mut self,
+        key: &[u8],
+        entry: Entry<'_>,
+        pages: &mut dyn PageSource,
+    ) -> Outcome {
+        let meta = entry.meta;
+        if meta.kind == Kind::String as u8 {
+            match meta.expiry_ms {
+                0 => self.command(&[b"SET", key, entry.value]),
+                at_ms => self.command(&[b"SET", key, entry.value, b"PXAT", &number(at_ms)]),
+            }
+            return Ok(());
+        }
+        let target = self.pipe.link.plan.target;
+        let version = target.flavor.file_version();
+        // Expired fields stay until the log removes them.
+        let encoding = Encoding { target, list_node: LIST_NODE, now_ms: 0 };
+        let head: [&[u8]; 3] = [b"RESTORE", key, &number(meta.expiry_ms)];
+        // The images of roots and filters say nothing about the length of their payloads.
+        let is_bounded = meta.kind <= Kind::Json as u8 && !registry::is_paged(meta);
+        if is_bounded && entry.image_len() < MAX_CHUNK_BYTES {
+            let mut writer = Writer::uncompressed(entry.image_len() + 64);
+            write_value(&mut writer, entry, pages, encoding)?;
+            self.begin(&head, 3);
+            self.args(&[&payload::seal_as(writer.finish(), version)]);
+        } else {
+            let mut write = |sink: Box<dyn Write + Send>| {
+                let mut writer = Writer::payload(sink);
+                write_value(&mut writer, entry, pages, encoding)?;
+                writer.end_payload(version).map_err(|error| Fault::from(error.to_string()))
+            };
+            let len = Arc::new(AtomicU64::new(0));
+            write(Box::new(CountingSink(Arc::clone(&len))))?;
+            self.begin(&head, 3);
+            self.long_arg(len.load(Relaxed), |pipe| {
+                if write(Box::new(pipe.clone())).is_err() {
+                    pipe.link.end(End::Restart("a value has lost a page while it was sent".into()));
+                }
+            });
+        }
+        self.args(&[b"REPLACE", b"ABSTTL"]);
+        Ok(())
+    }
+}

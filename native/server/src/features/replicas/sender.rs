@@ -1,0 +1,219 @@
+//! The thread of a link: it sends the snapshot, and then the log in *rounds* of whole frames.
+
+use std::convert::Infallible;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::mpsc;
+use std::time::Duration;
+
+use ferric_engine::feed::{FeedError, Position};
+use ferric_engine::{Engine, Lsn};
+use ferric_runtime::channel::recv_timeout;
+use ferric_runtime::thread;
+
+use super::pipe::{CHECK_INTERVAL, Pipe};
+use super::translate::Translator;
+use crate::base::clock::steady_ms;
+use crate::state::export::queue::{Event, Transfer};
+use crate::state::export::summary::Error;
+use crate::state::replicas::link::{End, Milestone, Part};
+
+/// The log is polled, because waking for each commit would cost more than translating it.
+const ROUND_INTERVAL: Duration = Duration::from_millis(10);
+/// A round ends with the frame in which it has read this much.
+const ROUND_BYTES: u64 = 1 << 20;
+const PING_INTERVAL_MS: u64 = 1000;
+/// How often an acknowledgement is requested, and `async` writes are committed.
+const HURRY_INTERVAL_MS: u64 = 100;
+/// After a failed snapshot, the next one waits this many times as long as that took.
+const RETRY_FACTOR: u64 = 4;
+const MAX_RETRY_MS: u64 = 300_000;
+
+pub(super) fn run(pipe: &Pipe, snapshot: Transfer) {
+    let serve = || Sender::new(pipe, send_snapshot(pipe, snapshot)?, 0).run();
+    let outcome = catch_unwind(AssertUnwindSafe(serve));
+    let Err(end) = outcome.unwrap_or_else(|_| Err(End::Stopped("internal error".into())));
+    let Pipe { link, node, .. } = pipe;
+    let address = &link.plan.address;
+    match &end {
+        End::Closed(reason) => log::info!("the stream to the replica {address} ends: {reason}"),
+        End::Restart(reason) => {
+            log::warn!("the replica {address} is dropped, and needs a new snapshot: {reason}");
+            node.replicas.dropped.fetch_add(1, Relaxed);
+        }
+        End::Stopped(_) if link.ended().as_ref() == Some(&end) => {}
+        End::Stopped(reason) => node.replicas.stop(&link.plan, reason, 0),
+    }
+    link.end(end);
+    node.replicas.remove(link);
+}
+
+/// Returns the position at which the snapshot ends.
+fn send_snapshot(pipe: &Pipe, snapshot: Transfer) -> Result<Position, End> {
+    let Pipe { link, node, .. } = pipe;
+    let began_ms = steady_ms();
+    // The export has checked all data by then, so a replica that is refused keeps what it has.
+    let (position, length) = match next_event(pipe, &snapshot, b"\n")? {
+        Event::Start { position, length } => (position, length),
+        event => {
+            let end = failure(event);
+            let pause_ms = MAX_RETRY_MS.min(RETRY_FACTOR * (steady_ms() - began_ms));
+            node.replicas.stop(&link.plan, end.reason(), pause_ms);
+            link.refuse(end.clone(), &super::refusal(end.reason()));
+            return Err(end);
+        }
+    };
+    log::info!("sending a snapshot of {length} bytes to the replica {}", link.plan.address);
+    node.replicas.clear_stop(&link.plan);
+    node.replicas.full_syncs.fetch_add(1, Relaxed);
+    pipe.send(Part::Preamble, format!("+FULLRESYNC {} 0\r\n${length}\r\n", link.id).as_bytes())?;
+    loop {
+        match next_event(pipe, &snapshot, b"")? {
+            Event::Chunk(chunk) => pipe.send(Part::Preamble, &chunk)?,
+            Event::End(Ok(_)) => return Ok(position),
+            event => return Err(failure(event)),
+        }
+    }
+}
+
+fn failure(event: Event) -> End {
+    match event {
+        Event::End(Err(Error::Unsupported(what))) => super::translate::unsupported(&what),
+        Event::End(Err(Error::Failed(reason))) => End::Stopped(reason),
+        _ => End::Stopped("internal error".into()),
+    }
+}
+
+/// Waits for the export, and sends `keepalive` meanwhile.
+fn next_event(pipe: &Pipe, snapshot: &Transfer, keepalive: &[u8]) -> Result<Event, End> {
+    let mut pings = Interval::new(PING_INTERVAL_MS);
+    loop {
+        let job = match snapshot.poll() {
+            Ok(event) => return Ok(event),
+            Err(job) => job,
+        };
+        let (sender, woken) = mpsc::channel();
+        if job.wait(Box::new(move || _ = sender.send(()))).is_none() {
+            _ = recv_timeout(&woken, CHECK_INTERVAL);
+        }
+        pipe.check()?;
+        if pings.is_due() {
+            pipe.send(Part::Preamble, keepalive)?;
+        }
+    }
+}
+
+struct Interval {
+    length_ms: u64,
+    began_ms: u64,
+}
+
+impl Interval {
+    fn new(length_ms: u64) -> Interval {
+        Interval { length_ms, began_ms: steady_ms() }
+    }
+
+    /// Begins the next interval if this one is over.
+    fn is_due(&mut self) -> bool {
+        let is_due = steady_ms() >= self.began_ms + self.length_ms;
+        if is_due {
+            self.began_ms = steady_ms();
+        }
+        is_due
+    }
+}
+
+struct Sender<'p> {
+    pipe: &'p Pipe,
+    translator: Translator,
+    position: Position,
+    /// What the rounds so far amount to.
+    progress: Milestone,
+    /// An end of the committed log that has not been reached, and when it was the end.
+    goal: Option<(Lsn, u64)>,
+    /// The offset of which an acknowledgement was last requested.
+    asked: u64,
+    pings: Interval,
+    hurries: Interval,
+}
+
+impl Sender<'_> {
+    fn new(pipe: &Pipe, position: Position, offset: u64) -> Sender<'_> {
+        Sender {
+            pipe,
+            translator: Translator::new(pipe.clone(), offset),
+            progress: Milestone { offset, address: position.unread(), current_ms: steady_ms() },
+            position,
+            goal: None,
+            asked: offset,
+            pings: Interval::new(PING_INTERVAL_MS),
+            hurries: Interval::new(HURRY_INTERVAL_MS),
+        }
+    }
+
+    fn run(mut self) -> Result<Infallible, End> {
+        loop {
+            let engine = self.pipe.check()?;
+            // A replica reads nothing while it loads its snapshot.
+            let has_more = self.pipe.link.acked().is_some() && self.step(&engine)?;
+            drop(engine);
+            if !has_more {
+                thread::sleep(ROUND_INTERVAL);
+            }
+        }
+    }
+
+    /// Sends a round, and what else is due. Returns whether the round has left frames to read.
+    fn step(&mut self, engine: &Engine) -> Result<bool, End> {
+        let committed = engine.durable();
+        let (goal, goal_ms) = *self.goal.get_or_insert((committed, steady_ms()));
+        let has_work = committed > self.progress.address || !self.translator.is_exact();
+        let has_more = has_work && self.round(engine)?;
+        if self.progress.address >= goal {
+            self.progress.current_ms = goal_ms;
+            self.goal = None;
+        }
+        if self.translator.is_exact() {
+            self.pipe.link.add_milestone(self.progress);
+            self.pipe.hold.set(self.progress.address);
+        }
+        let out = &mut self.translator.out;
+        if self.hurries.is_due() {
+            if std::mem::replace(&mut self.asked, self.progress.offset) != self.asked {
+                out.bare(&[b"REPLCONF", b"GETACK", b"*"]);
+            }
+            if !engine.follows() && engine.written() > committed {
+                engine.sync_soon();
+            }
+        }
+        // Without pings, the replica of a node that is cut off reports its link as down.
+        if self.pings.is_due() && self.pipe.node.gates.knows_leader() {
+            out.bare(&[b"PING"]);
+        }
+        out.flush();
+        Ok(has_more)
+    }
+
+    fn round(&mut self, engine: &Engine) -> Result<bool, End> {
+        let unreadable = |error: FeedError| End::Restart(format!("cannot read the log: {error}"));
+        let reader = engine.read_changes(self.position.clone(), None, true);
+        let mut reader = reader.map_err(unreadable)?;
+        let past = engine.past();
+        let offset = self.translator.out.offset();
+        self.translator.begin_round(engine);
+        let has_more = loop {
+            let Some(record) = reader.read_logged().map_err(unreadable)? else { break false };
+            self.translator.add(record, &past)?;
+            if reader.work() >= ROUND_BYTES && reader.position().is_at_frame_end() {
+                break true;
+            }
+        };
+        self.translator.end_round(&past, !has_more)?;
+        self.position = reader.position().clone();
+        self.progress.address = if has_more { self.position.unread() } else { reader.end() };
+        if self.translator.out.offset() != offset {
+            self.progress.offset = self.translator.out.offset();
+        }
+        Ok(has_more)
+    }
+}
