@@ -352,6 +352,25 @@ groups:
             Find them with SLOWLOG GET. Replace KEYS and reads of whole large collections with the
             SCAN commands, and check for CPU throttling.
 
+      - alert: FerricStoreReplicaStopped
+        expr: ferricstore_replicas_stopped > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: A server that follows this node with REPLICAOF gets no more changes.
+          description: >-
+            INFO replication on this node has the reason, such as a key that the replica cannot
+            hold. The replica starts again by itself once that is removed.
+
+      - alert: FerricStoreReplicaDropped
+        expr: increase(ferricstore_replicas_dropped_total[1h]) > 2
+        labels: { severity: warning }
+        annotations:
+          summary: A replica keeps needing new snapshots.
+          description: >-
+            The server log has the reason. Check the replica's CPU and network, or raise
+            serve-replicas-max-lag.
+
       - alert: FerricStoreClockStepped
         expr: increase(ferricstore_clock_steps_total[15m]) > 0
         labels: { severity: warning }

@@ -162,6 +162,20 @@ tests:
           - { labels: '{alertname="FerricStoreArchiveNotOwned", instance="copy"}', value: 1 }
           - { labels: '{alertname="FerricStoreArchiveNotVerified", instance="old"}', value: 1 }
 
+  - name: a replica that is stopped or keeps being dropped is reported
+    interval: 1m
+    input_series:
+      - { series: 'ferricstore_replicas_stopped{instance="resumed"}', values: 1x10 0x20 }
+      - { series: 'ferricstore_replicas_stopped{instance="stopped"}', values: 1x30 }
+      - { series: 'ferricstore_replicas_dropped_total{instance="once"}', values: 0x10 1x20 }
+      - { series: 'ferricstore_replicas_dropped_total{instance="slow"}', values: 0+1x30 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="FerricStoreReplicaStopped", instance="stopped"}', value: 1 }
+          - { labels: '{alertname="FerricStoreReplicaDropped", instance="slow"}', value: 1 }
+
   - name: a clock that has just jumped or differs from the leader's is reported
     interval: 1m
     input_series:

@@ -9,7 +9,7 @@ import sys
 import tempfile
 import time
 
-from servers import Node, Source, cluster, cut_over
+from servers import Node, Source, certificate, cluster, cut_over
 from support import Refused, free_port, seed, wait_until
 from workload import MAX_SHORT_TTL_MS, Writer, fill
 
@@ -21,16 +21,6 @@ SMALL_BYTES = 256 << 20
 def expect(condition, complaint):
     if not condition:
         raise SystemExit(complaint)
-
-
-def certificate(directory):
-    """One self-signed certificate serves as the authority and for both ends."""
-    files = [f"{directory}/{name}.pem" for name in ("cert", "key")]
-    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2"
-    names = "-subj /CN=source -addext subjectAltName=IP:127.0.0.1"
-    output = ["-out", files[0], "-keyout", files[1]]
-    subprocess.run([*request.split(), *names.split(), *output], check=True, capture_output=True)
-    return files
 
 
 class Run:

@@ -1,6 +1,7 @@
 """The servers of `scripts/check migration` and `scripts/bench migration`."""
 
 import os
+import subprocess
 
 import support
 from support import HOST, Process, Server, form_cluster, wait_until
@@ -34,6 +35,16 @@ class Node(Server):
     def peak_memory_mib(self):
         with open(f"/proc/{self.client().info('server')['process_id']}/status") as lines:
             return next(int(line.split()[1]) >> 10 for line in lines if line.startswith("VmHWM"))
+
+
+def certificate(directory):
+    """One self-signed certificate serves as the authority and for both ends."""
+    files = [f"{directory}/{name}.pem" for name in ("cert", "key")]
+    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2"
+    names = "-subj /CN=source -addext subjectAltName=IP:127.0.0.1"
+    output = ["-out", files[0], "-keyout", files[1]]
+    subprocess.run([*request.split(), *names.split(), *output], check=True, capture_output=True)
+    return files
 
 
 def cluster(directory, program, memory):

@@ -1,1 +1,223 @@
-//! Tests.
+//! The commands that a replica receives. `scripts/check replicas` runs them on real servers.
+
+use ferric_engine::io::sim::SimIo;
+use ferric_resp::Value;
+use ferric_test_support::eventually;
+
+use crate::node::session::Session;
+use crate::testing::store::{Store, command, items, open, text};
+use crate::testing::{local_peer, outlive_ttl};
+
+struct Replica {
+    session: Session,
+    input: Vec<u8>,
+    id: String,
+    offset: usize,
+}
+
+fn source() -> Store {
+    let mut store = open(SimIo::new());
+    store.write("CONFIG SET serve-replicas yes stream-node-max-entries 2");
+    store
+}
+
+/// Distinct elements of 100 bytes, with spaces between them.
+fn elements(count: usize) -> String {
+    (0..count).map(|n| format!("e{n:099}")).collect::<Vec<_>>().join(" ")
+}
+
+impl Replica {
+    /// Also returns the reply to PSYNC.
+    fn ask(store: &Store, id: &str, offset: usize) -> (Replica, String) {
+        let mut session = store.server.connect(local_peer(7)).expect("accepted");
+        session.set_own_thread(true);
+        let mut replica = Replica { session, input: Vec::new(), id: id.into(), offset };
+        replica.send(store, &command(&format!("PSYNC {id} {}", offset + 1)));
+        let reply = replica.line(store);
+        (replica, reply)
+    }
+
+    /// A replica that has its snapshot. It gets nothing more before it calls `changes`.
+    fn synced(store: &Store) -> Replica {
+        let (mut replica, reply) = Replica::ask(store, "?", 0);
+        replica.id = reply.strip_prefix("+FULLRESYNC ").expect(&reply)[..40].into();
+        let len: usize = replica.line(store)[1..].parse().expect("a length");
+        replica.receive(store, |input| input.len() == len);
+        replica.input.clear();
+        replica
+    }
+
+    fn send(&mut self, store: &Store, bytes: &[u8]) {
+        store.server.execute(&mut self.session, bytes, &mut self.input, true);
+    }
+
+    fn receive(&mut self, store: &Store, is_enough: impl Fn(&[u8]) -> bool) {
+        eventually("the replica has its input", || {
+            self.send(store, b"");
+            is_enough(&self.input)
+        });
+    }
+
+    fn line(&mut self, store: &Store) -> String {
+        self.receive(store, |input| input.contains(&b'\r'));
+        let end = memchr::memchr(b'\r', &self.input).expect("a line") + 2;
+        String::from_utf8_lossy(self.input.drain(..end).as_slice()).trim().into()
+    }
+
+    fn acknowledge(&mut self, store: &Store) {
+        self.send(store, &command(&format!("REPLCONF ACK {}", self.offset)));
+    }
+
+    /// The commands that change data, up to the end of the log. RESTORE has only its key.
+    fn changes(&mut self, store: &mut Store) -> String {
+        let mut lines = Vec::new();
+        eventually("the replica has caught up", || {
+            while let Some((value, len)) = Value::parse(&self.input).expect("RESP") {
+                self.input.drain(..len);
+                self.offset += len;
+                match &*text(&items(&value)[0]) {
+                    "MULTI" | "EXEC" | "PING" | "REPLCONF" | "SELECT" | "PERSIST" => {}
+                    "RESTORE" => lines.push(format!("RESTORE {}", text(&items(&value)[1]))),
+                    _ => lines.push(text(&value)),
+                }
+            }
+            self.acknowledge(store);
+            let info = store.say("INFO replication");
+            assert!(info.contains("state=online"), "{info}");
+            info.contains("lag_bytes=0")
+        });
+        lines.join("; ")
+    }
+}
+
+#[test]
+fn new_bases_and_pages_send_nothing() {
+    for page_size in [0, 256] {
+        let mut store = source();
+        store.write(&format!("CONFIG SET page-size {page_size}; RPUSH l {}", elements(20)));
+        let mut replica = Replica::synced(&store);
+        (0..100).for_each(|_| store.write("RPUSH l x"));
+        assert_eq!(replica.changes(&mut store), ["RPUSH l x"; 100].join("; "));
+        assert!(!store.say("INFO ferricstore").contains("base_bytes:0"));
+    }
+}
+
+#[test]
+fn expired_keys_are_deleted_on_replicas_but_not_in_the_feed() {
+    let mut store = source();
+    let mut replica = Replica::synced(&store);
+    let cursor = text(&items(&store.ask("FERRICSTORE.CHANGES $"))[0]);
+    store.write("SET swept v PX 1; SET read v PX 1");
+    outlive_ttl(1);
+    store.write("GET read");
+    store.server.engine().sweep_now();
+    let changes = replica.changes(&mut store);
+    assert!(changes.contains("UNLINK swept") && changes.contains("UNLINK read"), "{changes}");
+    assert!(!store.say(&format!("FERRICSTORE.CHANGES {cursor}")).contains("delete"));
+}
+
+#[test]
+fn a_push_to_an_expired_list_replaces_it() {
+    let mut store = source();
+    store.write(&format!("RPUSH l {}", elements(20)));
+    let mut replica = Replica::synced(&store);
+    store.write("PEXPIRE l 1");
+    outlive_ttl(1);
+    store.write("RPUSH l x");
+    assert!(replica.changes(&mut store).ends_with("RESTORE l"));
+}
+
+#[test]
+fn a_large_value_is_renamed_and_moved_without_being_sent() {
+    for (page_size, add) in [(0, "SADD"), (1024, "SADD"), (1024, "RPUSH")] {
+        let mut store = source();
+        store.write(&format!("CONFIG SET page-size {page_size}; {add} a {}", elements(700)));
+        store.write(&format!("{add} a x"));
+        store.server.engine().tidy_pages();
+        let mut replica = Replica::synced(&store);
+        store.write("RENAME a b; MOVE b 1");
+        let expected = "UNLINK b; RENAME a b; UNLINK b; MOVE b 1";
+        assert_eq!(replica.changes(&mut store), expected, "{add} {page_size}");
+    }
+}
+
+#[test]
+fn entries_are_deleted_by_id_after_their_page_is_gone() {
+    let mut store = source();
+    store.write("CONFIG SET page-size 64");
+    (1..=12).for_each(|id| store.write(&format!("XADD x {id} f {}", elements(1))));
+    store.server.engine().tidy_pages();
+    let mut replica = Replica::synced(&store);
+    store.write("XDEL x 5 6 7; XTRIM x MINID 4");
+    store.server.engine().tidy_pages();
+    assert_eq!(replica.changes(&mut store), "XDEL x 5-0 6-0 7-0; XTRIM x MAXLEN 6");
+}
+
+#[test]
+fn a_value_whose_earlier_state_is_compacted_is_sent_whole() {
+    let mut store = source();
+    store.write(&format!("RPUSH l pivot {}", elements(20)));
+    store.fill(3);
+    let mut replica = Replica::synced(&store);
+    store.write("LINSERT l BEFORE pivot x; SWAPDB 0 1");
+    store.compact();
+    assert_eq!(replica.changes(&mut store), "SWAPDB 0 1; RESTORE l");
+}
+
+#[test]
+fn a_document_is_sent_once_for_the_changes_of_a_round() {
+    let mut store = source();
+    store.write("CONFIG SET serve-replicas-modules yes");
+    store.write(&format!("JSON.SET j $ [0,\"{}\"]", "x".repeat(2000)));
+    let mut replica = Replica::synced(&store);
+    store.write("JSON.NUMINCRBY j $[0] 1; JSON.NUMINCRBY j $[0] 1");
+    assert_eq!(replica.changes(&mut store), "RESTORE j");
+}
+
+#[test]
+fn a_replica_resumes_after_what_it_has_acknowledged() {
+    let mut store = source();
+    let mut first = Replica::synced(&store);
+    store.write("SET a 1");
+    assert_eq!(first.changes(&mut store), "SET a 1");
+    store.write("SET b 2");
+    first.receive(&store, |input| input.contains(&b'b'));
+    let (mut second, reply) = Replica::ask(&store, &first.id, first.offset);
+    assert_eq!((&*reply, &*second.changes(&mut store)), ("+CONTINUE", "SET b 2"));
+    assert!(first.session.client().is_killed());
+    for offset in [0, 1 << 40] {
+        assert!(Replica::ask(&store, &first.id, offset).1.starts_with("+FULLRESYNC"));
+    }
+}
+
+#[test]
+fn a_change_that_the_replica_cannot_hold_stops_it_with_the_key() {
+    let mut store = source();
+    store.write(&format!("HSET h f v {}", elements(20)));
+    let mut replica = Replica::synced(&store);
+    store.write("HEXPIRE h 9999 FIELDS 1 f");
+    replica.acknowledge(&store);
+    eventually("the link has ended", || replica.session.client().is_killed());
+    let reason = "redis7 cannot hold expiry times of hash fields";
+    assert!(store.say("INFO replication").contains(&format!("{reason} (db 0 \"h\")")));
+    let refusal = Replica::ask(&store, &replica.id, 0).1;
+    assert!(refusal.starts_with(&format!("-NOMASTERLINK {reason}")), "{refusal}");
+    store.write("CONFIG SET serve-replicas-target redis8");
+    assert_eq!(Replica::synced(&store).changes(&mut store), "");
+}
+
+#[test]
+fn a_slow_replica_is_dropped() {
+    let mut store = source();
+    let replica = Replica::synced(&store);
+    store.write("CONFIG SET serve-replicas-max-lag 64kb");
+    store.fill(2);
+    eventually("it is counted", || store.say("INFO ferricstore").contains("replicas_dropped:1"));
+    assert!(replica.session.client().is_killed());
+}
+
+#[test]
+fn a_replica_of_another_store_is_not_overwritten() {
+    let id = Replica::synced(&source()).id;
+    assert!(Replica::ask(&source(), &id, 0).1.contains("another store"));
+}

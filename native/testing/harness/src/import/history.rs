@@ -88,9 +88,15 @@ const STEPS: &[&str] = &[
 ];
 
 /// The next few commands.
-pub(super) fn step(rng: &mut Rng) -> Vec<Vec<String>> {
+pub fn step(rng: &mut Rng) -> Vec<Vec<String>> {
+    step_among(STEPS, rng)
+}
+
+/// The commands of one of these steps, which may also use `$id` for an early entry of a stream, and
+/// `$long` for one of six further keys.
+pub fn step_among(steps: &[&str], rng: &mut Rng) -> Vec<Vec<String>> {
     let mut key = String::new();
-    let commands = rng.pick(STEPS).split("; ");
+    let commands = rng.pick(steps).split("; ");
     commands.map(|text| text.split(' ').map(|word| fill(word, rng, &mut key)).collect()).collect()
 }
 
@@ -103,6 +109,11 @@ fn fill(word: &str, rng: &mut Rng, key: &mut String) -> String {
         Some("large") => "x".repeat(rng.between(100, 2000) as usize),
         Some("ms") if rng.chance(60) => rng.between(1, MAX_SHORT_TTL_MS).to_string(),
         Some("ms") => rng.between(100_000_000, 200_000_000).to_string(),
+        Some("id") => format!("0-{}", rng.below(80)),
+        Some("long") => {
+            *key = (*rng.pick(&["list", "hash", "set", "zset", "text", "events"])).to_owned();
+            key.clone()
+        }
         Some("same") => key.clone(),
         Some(kind) => {
             let kind = if kind == "k" { *rng.pick(&["s", "h", "l", "t", "z", "x"]) } else { kind };

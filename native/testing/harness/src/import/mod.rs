@@ -4,7 +4,7 @@
 //! into FerricStore, the reference server restarts from it, and both must then hold the same data.
 
 mod contents;
-mod history;
+pub mod history;
 
 use std::error::Error;
 use std::path::Path;

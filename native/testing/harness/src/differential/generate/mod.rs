@@ -52,6 +52,12 @@ pub fn command(rng: &mut Rng) -> Command {
     template::command(rng, family)
 }
 
+/// One random command on keys.
+pub fn data_command(rng: &mut Rng) -> Command {
+    let family = families::data(rng);
+    template::command(rng, family)
+}
+
 struct Generator {
     rng: Rng,
 }

@@ -1,0 +1,275 @@
+"""The program of `scripts/check replicas`, which describes its options."""
+
+import argparse
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
+from collections.abc import Callable
+from pathlib import Path
+
+from migration.servers import certificate
+from replicas.replica import Replica, count
+from support import HOST, TIMEOUT_S, Process, Server, form_cluster, free_port, seed, wait_until
+
+# With these, a few elements make an object, and a few more make pages.
+TINY = ["stream-node-max-entries", 3, "max-whole-elements", 20, "set-max-intset-entries", 4]
+PAGE_SIZES = [64, 0, 1024]
+LIBRARY = "#!lua name={}\nredis.register_function('{}', function() return {} end)"
+
+
+def expect(what: str, actual: object, expected: object) -> None:
+    if actual != expected:
+        raise SystemExit(f"{what}: expected {expected!r}, got {actual!r}")
+
+
+class Run:
+    """One scenario. Clients use the first node."""
+
+    def __init__(self, options: argparse.Namespace, directory: str) -> None:
+        self.options, self.directory, self.seed = options, directory, options.seed
+        self.programs: list[str] = options.replicas.split(",")
+        self.nodes: list[Server] = []
+        self.replicas: list[Replica] = []
+        self.target = "redis7"
+
+    def node(self, **settings: object) -> Server:
+        own = {"max_memory": "256mb", "serve_replicas": "on", "election_ms": 3000}
+        path = f"{self.directory}/node{len(self.nodes)}"
+        self.nodes.append(Server(self.options.server, path, **own, **settings))
+        return self.nodes[-1]
+
+    def replica(self, program: str, source: Server, *options: object) -> Replica:
+        replica = Replica(tempfile.mkdtemp(dir=self.directory), program, source, *options)
+        self.replicas.append(replica.launch())
+        return replica
+
+    def total(self, name: str) -> int:
+        return sum(count(node, name) for node in self.nodes)
+
+    def begin_writing(self) -> subprocess.Popen[bytes]:
+        self.seed += 1
+        client = self.nodes[0].connect()
+        client("CONFIG", "SET", *TINY, "page-size", PAGE_SIZES[self.seed // 4 % len(PAGE_SIZES)])
+        # The function moves from one library to the other.
+        text = LIBRARY.format(f"library{self.seed % 2}", "seed", self.seed)
+        client.pipeline([("FUNCTION", "FLUSH"), ("FUNCTION", "LOAD", text)])
+        words = ["--port", self.nodes[0].port, "--seed", self.seed, "--target", self.target]
+        return subprocess.Popen([self.options.writer, *map(str, words)])
+
+    def write(self, meanwhile: Callable[[], object] = lambda: None) -> None:
+        writer = self.begin_writing()
+        meanwhile()
+        expect("the writer's status", writer.wait(TIMEOUT_S), 0)
+
+    def compare(self) -> None:
+        def sizes(server: Process) -> list[object]:
+            pairs = [[("SELECT", db), ("DBSIZE",)] for db in range(16)]
+            return server.client().pipeline([command for pair in pairs for command in pair])
+
+        for replica in self.replicas:
+            replica.catch_up()
+            ports = [str(self.nodes[0].port), str(replica.port)]
+            command = [self.options.server, "verify", "--recheck-ms", "300", *ports]
+            done = subprocess.run(command, capture_output=True, check=False, timeout=TIMEOUT_S)
+            if done.returncode != 0:
+                report = (done.stdout + done.stderr).decode(errors="replace")
+                raise SystemExit(f"{replica.command[0]} differs at seed {self.seed}:\n{report}")
+            # A replica hides expired keys, but counts them.
+            wait_until("expired keys are deleted", lambda it=replica: sizes(it) == sizes(it.source))
+
+    def rounds(self, *faults: Callable[[], None]) -> None:
+        """Every other round has a fault. Only a kill may lead to a new snapshot."""
+        self.write()
+        self.compare()
+        for number in range(self.options.rounds):
+            action = faults[number // 2 % len(faults)] if number % 2 else self.write
+            before = self.total("full_syncs")
+            if number % 16 == 14:
+                self.nodes[0].client()("FLUSHALL")
+            action()
+            self.compare()
+            if action not in (self.kill_source, self.kill_replica):
+                expect(f"snapshots after {action.__name__}", self.total("full_syncs"), before)
+
+    def cut_links(self) -> None:
+        def cut() -> None:
+            for replica in self.replicas:
+                expect("links cut", replica.client()("CLIENT", "KILL", "TYPE", "master"), 1)
+
+        self.write(cut)
+
+    def fill(self, mebibytes: int) -> None:
+        client = self.nodes[0].client()
+        for _ in range(mebibytes):
+            client("SET", "filler", bytes(1 << 20))
+        client("DEL", "filler")
+
+    def compact_behind_replicas(self) -> None:
+        """The replicas get to changes whose earlier records and pages are gone."""
+        self.fill(65 if len(self.nodes) == 1 else 17)
+        for replica in self.replicas:
+            replica.catch_up()
+            replica.process.send_signal(signal.SIGSTOP)
+        self.fill(24)
+        self.write()
+        for node in self.nodes:
+            node.client()("FERRICSTORE.MERGE", "NOW")
+        self.write()
+        for replica in self.replicas:
+            replica.process.send_signal(signal.SIGCONT)
+
+    def evict(self) -> None:
+        client = self.nodes[0].client()
+        client.pipeline([("SET", f"cached:{n}", bytes(10_000), "EX", 9999) for n in range(50)])
+        client("CONFIG", "SET", "maxmemory-policy", "volatile-random", "maxmemory", 1)
+        wait_until("the keys are evicted", lambda: not client("KEYS", "cached:*"))
+        client("CONFIG", "SET", "maxmemory", 0)
+
+    def kill_source(self) -> None:
+        def leads(node: Server) -> bool:
+            return node.client().info().get("ferricstore_cluster_role", "leader") == "leader"
+
+        leader = wait_until("a node leads", lambda: next(filter(leads, self.nodes), None))
+        client = leader.client()
+        writer = self.begin_writing()
+        tail = client.info("ferricstore")["log_tail"]
+        wait_until("it has begun", lambda: client.info("ferricstore")["log_tail"] != tail)
+        writer.kill()
+        leader.kill()
+        writer.wait()
+        leader.launch().connect()
+        self.write()
+
+    def kill_replica(self) -> None:
+        replica = self.replicas[self.seed % len(self.replicas)]
+        self.write(replica.kill)
+        self.write(lambda: replica.launch().connect())
+
+    def single(self) -> None:
+        cert, key = certificate(self.directory)
+        port = free_port()
+        node = self.node(tls_port=port, tls_cert_file=cert, tls_key_file=key, tls_ca_file=cert)
+        client = node.launch().connect()
+        client("ACL", "SETUSER", "copier", "on", ">word", "+psync", "+replconf", "+ping")
+        client("ACL", "SAVE")
+        self.write()
+        login = ["--masteruser", "copier", "--masterauth", "word"]
+        tls = ["--tls-replication", "yes", "--replicaof", HOST, port, "--tls-ca-cert-file", cert]
+        tls += ["--tls-cert-file", cert, "--tls-key-file", key]
+        for program, options in zip(self.programs, [tls, login, []]):
+            self.replica(program, node, *options)
+        faults = [self.cut_links, self.compact_behind_replicas, self.kill_source, self.evict]
+        self.rounds(*faults, self.kill_replica)
+        client = node.client()
+        expect("WAIT", client.pipeline([("SET", "k", 1), ("WAIT", 1, 300)])[1], 0)
+        expect("replicas that clients are told of", client("ROLE")[2], [])
+
+    def cluster(self) -> None:
+        for node in form_cluster([self.node() for _ in range(3)]):
+            node.launch()
+        for program, node in zip(self.programs, self.nodes):
+            node.connect()
+            self.replica(program, node)
+        self.rounds(self.kill_source, self.compact_behind_replicas, self.cut_links)
+
+    def newer(self) -> None:
+        node = self.node(durability="async").launch()
+        for program in self.programs[1:]:
+            self.target = "valkey" if "valkey" in Path(program).name else "redis8"
+            chosen = "auto" if self.target == "valkey" else self.target
+            node.connect()("CONFIG", "SET", "serve-replicas-target", chosen)
+            node.client()("FLUSHALL")
+            self.replica(program, node)
+            self.rounds(self.cut_links, self.kill_replica, self.compact_behind_replicas)
+            self.replicas.pop().kill()
+
+    def expect_stop(self, replica: Replica, *texts: str) -> None:
+        """Also waits for the replica's next attempt, after which it must still have its data."""
+
+        def is_reported() -> bool:
+            logs = [Path(it.log).read_text(errors="replace") for it in (replica, replica.source)]
+            reports = [replica.status().get("error", ""), *logs]
+            return all(text in report for text in texts for report in reports)
+
+        wait_until(f"INFO and both logs say {texts}", is_reported)
+        expect("stopped replicas", count(replica.source, "stopped"), 1)
+        expect("the replica's data", replica.client()("HGET", "h", "f"), "v")
+
+    def limits(self) -> None:
+        node = self.node(databases=32, password="word")
+        node.password = "word"
+        client = node.launch().connect()
+        client("HSET", "h", "f", "v")
+        replica = self.replica(self.programs[0], node, "--masterauth", "word")
+        for cause, remedy, texts in [
+            ("JSON.SET j $ 1", "DEL j", ["JSON", '"j"']),
+            ("HEXPIRE h 9999 FIELDS 1 f", "HPERSIST h FIELDS 1 f", ["hash fields", '"h"']),
+            ("COPY h far DB 20", "SWAPDB 1 20", ["16 databases", 'db 20 "far"']),
+        ]:
+            replica.catch_up()
+            client(*cause.split())
+            self.expect_stop(replica, *texts)
+            client(*remedy.split())
+        replica.catch_up()
+
+        client("CONFIG", "SET", "serve-replicas-max-lag", "8mb")
+        replica.process.send_signal(signal.SIGSTOP)
+        wait_until("the slow replica is dropped", lambda: self.fill(4) or count(node, "dropped"))
+        replica.process.send_signal(signal.SIGCONT)
+        replica.catch_up()
+
+        node.kill()
+        shutil.rmtree(node.directory)
+        node.launch().connect()
+        self.expect_stop(replica, "another store")
+        replica.client().pipeline([("REPLICAOF", "NO", "ONE"), ("REPLICAOF", HOST, node.port)])
+        replica.catch_up()
+        expect("keys after the operator has agreed", replica.client()("DBSIZE"), 0)
+
+    def groups(self) -> None:
+        first, second = (form_cluster([self.node()])[0] for _ in range(2))
+        specs = [node.env["FERRICSTORE_CLUSTER_NODES"] for node in self.nodes]
+        second.configure(cluster_nodes=",".join(specs))
+        first.launch().connect()("MSET", "a", 1, "b", 1)
+        second.launch()
+        self.replica(self.programs[0], first).catch_up()
+        wait_until("the node has started", lambda: "no cluster yet" in Path(second.log).read_text())
+        split = [self.options.server, "cluster", "split", specs[1], "--slots", "8192-16383"]
+        subprocess.run([*split, "--yes"], env=first.env, check=True, stdout=subprocess.DEVNULL)
+        self.replica(self.programs[-1], second)
+        first.client()("MSET", "a", 2, "b", 2)
+        for replica, values in zip(self.replicas, [[None, "2"], ["2", None]]):
+            replica.catch_up()
+            expect("a group's keys", replica.client()("MGET", "a", "b"), values)
+        expect("the log names the move", "slots are moving" in Path(first.log).read_text(), True)
+
+
+def main() -> None:
+    scenarios = {it.__name__: it for it in (Run.single, Run.cluster, Run.newer, Run.limits)}
+    scenarios["groups"] = Run.groups
+    parser = argparse.ArgumentParser(prog="scripts/check replicas")
+    for name in ("--server", "--writer", "--replicas"):
+        parser.add_argument(name, required=True)
+    parser.add_argument("--scenarios", default=",".join(scenarios))
+    parser.add_argument("--rounds", type=int, default=60)
+    parser.add_argument("--seed", type=int)
+    options = parser.parse_args()
+    options.seed = seed() if options.seed is None else options.seed
+    expect("unknown scenarios", set(options.scenarios.split(",")) - set(scenarios), set())
+    os.makedirs("target/harness", exist_ok=True)
+    for name in options.scenarios.split(","):
+        directory = os.path.abspath(tempfile.mkdtemp(prefix="replicas.", dir="target/harness"))
+        print(f"{name}, seed {options.seed}; a failure leaves the logs in {directory}", flush=True)
+        run = Run(options, directory)
+        try:
+            scenarios[name](run)
+        finally:
+            for server in [*run.replicas, *run.nodes]:
+                server.kill()
+        shutil.rmtree(directory)
+    print("replicas: all checks passed")
+
+
+main()

@@ -1,0 +1,31 @@
+"""A Redis or Valkey server that follows FerricStore."""
+
+from migration.servers import Source
+from support import HOST, Server, wait_until
+
+
+class Replica(Source):
+    def __init__(self, directory: str, program: str, source: Server, *options: object) -> None:
+        strict = ["--propagation-error-behavior", "panic", "--enable-debug-command", "yes"]
+        super().__init__(directory, program, ["--replicaof", HOST, source.port, *strict, *options])
+        self.source, self.announced_port = source, self.port
+
+    def status(self) -> dict[str, str]:
+        """Its line in the source's INFO."""
+        if self.process.poll() is not None:
+            raise SystemExit(f"the replica has exited; see {self.log}")
+        lines = self.source.client().info("replication").values()
+        own = [it for it in lines if it.startswith(f"addr={HOST}:{self.announced_port},")]
+        return dict(field.split("=") for line in own for field in line.split(","))
+
+    def catch_up(self) -> None:
+        def is_current() -> bool:
+            status = self.status()
+            return (status.get("state"), status.get("lag_bytes")) == ("online", "0")
+
+        wait_until(f"{self.directory} has caught up", is_current)
+
+
+def count(server: Server, name: str) -> int:
+    """A metric about replicas."""
+    return int(server.client().info("ferricstore")[f"replicas_{name}"])
