@@ -174,6 +174,27 @@ class Run:
             self.replica(program, node)
         self.rounds(self.kill_source, self.compact_behind_replicas, self.cut_links)
 
+    def renew_behind_replica(self) -> None:
+        """The replica learns of renewals only when the first expiry times have passed."""
+        [replica] = self.replicas
+        client = self.nodes[0].client()
+        replica.catch_up()
+        replica.process.send_signal(signal.SIGSTOP)
+        add = ("XADD", "x", "IDMP", "producer", "name", "*", "f", bytes(2000))
+        adds = [add, ("XCFGSET", "x", "IDMP-DURATION", 1), add] if self.target == "redis8" else []
+        client.pipeline(adds)
+        client("HSET", "h", "a", bytes(2000), "b", 1, "c", 1)
+        client("HPEXPIRE", "h", 1000, "FIELDS", 3, "a", "b", "c")
+        client("HPERSIST", "h", "FIELDS", 1, "a")
+        client("HEXPIRE", "h", 9999, "FIELDS", 1, "b")
+        client("PEXPIRE", "h", 1000)
+        client("PERSIST", "h")
+        client("SET", "last", 1, "PX", 1000)
+        wait_until("they have passed", lambda: not client("EXISTS", "last"))
+        client.pipeline(adds[:1])
+        replica.process.send_signal(signal.SIGCONT)
+        self.compare()
+
     def newer(self) -> None:
         node = self.node(durability="async").launch()
         for program in self.programs[1:]:
@@ -182,6 +203,7 @@ class Run:
             node.connect()("CONFIG", "SET", "serve-replicas-target", chosen)
             node.client()("FLUSHALL")
             self.replica(program, node)
+            self.renew_behind_replica()
             self.rounds(self.cut_links, self.kill_replica, self.compact_behind_replicas)
             self.replicas.pop().kill()
 
@@ -222,7 +244,11 @@ class Run:
 
         node.kill()
         shutil.rmtree(node.directory)
-        node.launch().connect()
+        # A refusal in between must not make the replica forget whose data it has.
+        node.configure(serve_replicas="off")
+        client = node.launch().connect()
+        wait_until("it is refused", lambda: "without serve-" in Path(replica.log).read_text())
+        client("CONFIG", "SET", "serve-replicas", "yes")
         self.expect_stop(replica, "another store")
         replica.client().pipeline([("REPLICAOF", "NO", "ONE"), ("REPLICAOF", HOST, node.port)])
         replica.catch_up()

@@ -40,9 +40,8 @@ pub enum StreamEdit<'a> {
     Acknowledge { group: &'a [u8], ids: &'a [Id] },
     /// Changes the settings of idempotence, and removes all records.
     Retain(Retention),
-    /// Records a producer's name for an entry. It `is_fresh` if the name was unknown, and the entry
-    /// is the stream's last.
-    Record { producer: &'a [u8], name: &'a [u8], id: Id, is_fresh: bool },
+    /// Records a producer's name for an entry, which `is_last` in the stream or may be gone.
+    Record { producer: &'a [u8], name: &'a [u8], id: Id, is_last: bool },
     /// Sets the statistics of idempotence.
     Count { added: u64, duplicates: u64 },
 }
@@ -87,7 +86,6 @@ pub(crate) fn each(
         group: &[],
         consumer: &[],
         deleted: Vec::new(),
-        was_forgotten: false,
     };
     let mut reader = Reader::new(delta);
     let mut scope = Scope::default();
@@ -109,8 +107,6 @@ struct Walk<'w, 'd> {
     consumer: &'d [u8],
     /// Deletions that are not described yet, because the next steps say what kind they are.
     deleted: Vec<Id>,
-    /// The name in the next step has been known until the last step.
-    was_forgotten: bool,
 }
 
 impl<'d> Walk<'_, 'd> {
@@ -212,8 +208,6 @@ impl<'d> Walk<'_, 'd> {
     }
 
     fn of_idempotence(&mut self, code: u8, reader: &mut Reader<'d>) -> Result<(), Malformed> {
-        let known = self.stream.idempotence();
-        let is_known = |producer, name| known.is_some_and(|it| it.get(producer, name).is_some());
         let edit = match code {
             delta::RETAIN => StreamEdit::Retain(Retention {
                 duration_s: reader.number()?,
@@ -223,20 +217,13 @@ impl<'d> Walk<'_, 'd> {
                 let producer = reader.bytes()?;
                 let name = reader.bytes()?;
                 let id = read_id(reader, Id::MIN)?;
-                let was_known = std::mem::take(&mut self.was_forgotten) || is_known(producer, name);
-                let is_fresh = !was_known && self.stream.top() == Some(id);
-                StreamEdit::Record { producer, name, id, is_fresh }
+                StreamEdit::Record { producer, name, id, is_last: self.stream.top() == Some(id) }
             }
             delta::COUNT => {
                 StreamEdit::Count { added: reader.number()?, duplicates: reader.number()? }
             }
             // Every server forgets records by its own clock.
-            _ => {
-                reader.number()?;
-                self.was_forgotten = reader.byte() == Ok(delta::RECORD)
-                    && is_known(reader.bytes()?, reader.bytes()?);
-                return Ok(());
-            }
+            _ => return Ok(()),
         };
         self.emit(edit);
         Ok(())

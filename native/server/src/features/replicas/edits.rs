@@ -11,6 +11,12 @@ use super::output::{Output, number};
 /// Entries that one `XTRIM … ACKED` is relied on to remove.
 const TRIMMED_ENTRIES: usize = 100;
 
+/// About the latest expiry that a field can have.
+const DISTANT_MS: u64 = 1 << 45;
+/// XIDMPRECORD fails if a name is used again before Redis has removed its expired record, and no
+/// command removes one.
+const RECORD: &[u8] = b"redis.pcall('XIDMPRECORD',KEYS[1],unpack(ARGV))";
+
 /// Why an edit has no commands.
 pub(super) enum Obstacle {
     /// The replica cannot hold the result.
@@ -70,7 +76,11 @@ impl Editor<'_> {
                 }
             }
             Edit::ExpireField(_, 0) if !self.target.holds(Loss::FieldExpiry) => {}
-            Edit::ExpireField(name, 0) => self.on_key("HPERSIST", &[b"FIELDS", b"1", name]),
+            Edit::ExpireField(name, 0) => {
+                // Redis 8 renews a field that has expired by its own clock, but does not persist it.
+                self.write(Edit::ExpireField(name, DISTANT_MS))?;
+                self.on_key("HPERSIST", &[b"FIELDS", b"1", name]);
+            }
             Edit::ExpireField(name, at_ms) => {
                 self.require(Loss::FieldExpiry)?;
                 self.on_key("HPEXPIREAT", &[&number(at_ms), b"FIELDS", b"1", name]);
@@ -172,8 +182,16 @@ impl Editor<'_> {
             StreamEdit::Record { producer, name, id, .. } if is_ferricstore => {
                 self.on_key("XCFGSET", &[b"IDMP-RECORD", producer, name, id.text().as_bytes()]);
             }
-            StreamEdit::Record { producer, name, id, is_fresh: true } => {
-                self.on_key("XIDMPRECORD", &[producer, name, id.text().as_bytes()]);
+            StreamEdit::Record { producer, name, id, is_last: true } => {
+                self.out.command(&[
+                    b"EVAL",
+                    RECORD,
+                    b"1",
+                    key,
+                    producer,
+                    name,
+                    id.text().as_bytes(),
+                ]);
             }
             StreamEdit::Record { .. } => return Err(Obstacle::Opaque),
             StreamEdit::Count { added, duplicates } if is_ferricstore => {

@@ -27,6 +27,7 @@ const PING_INTERVAL_MS: u64 = 1000;
 const HURRY_INTERVAL_MS: u64 = 100;
 /// After a failed snapshot, the next one waits this many times as long as that took.
 const RETRY_FACTOR: u64 = 4;
+const MIN_RETRY_MS: u64 = 5_000;
 const MAX_RETRY_MS: u64 = 300_000;
 
 pub(super) fn run(pipe: &Pipe, snapshot: Transfer) {
@@ -57,7 +58,8 @@ fn send_snapshot(pipe: &Pipe, snapshot: Transfer) -> Result<Position, End> {
         Event::Start { position, length } => (position, length),
         event => {
             let end = failure(event);
-            let pause_ms = MAX_RETRY_MS.min(RETRY_FACTOR * (steady_ms() - began_ms));
+            let pause_ms =
+                (RETRY_FACTOR * (steady_ms() - began_ms)).clamp(MIN_RETRY_MS, MAX_RETRY_MS);
             node.replicas.stop(&link.plan, end.reason(), pause_ms);
             link.refuse(end.clone(), &super::refusal(end.reason()));
             return Err(end);

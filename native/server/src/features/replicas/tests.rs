@@ -221,3 +221,12 @@ fn a_replica_of_another_store_is_not_overwritten() {
     let id = Replica::synced(&source()).id;
     assert!(Replica::ask(&source(), &id, 0).1.contains("another store"));
 }
+
+#[test]
+fn turning_the_setting_off_ends_the_stream_and_refuses_the_replica() {
+    let mut store = source();
+    let replica = Replica::synced(&store);
+    store.write("CONFIG SET serve-replicas no");
+    eventually("the link has ended", || replica.session.client().is_killed());
+    assert!(Replica::ask(&store, &replica.id, 0).1.contains("without serve-replicas"));
+}
