@@ -15,14 +15,16 @@ use crate::{Collection, Kind, keyed, map, set, sorted, stream, string};
 
 /// A removal further from the head of a list than this looks up whether the tail is nearer.
 const NEAR_ELEMENTS: usize = 4096;
+/// Maximum elements in one [`Edit::Push`].
+const MAX_PUSHED: usize = 16;
 
 /// One change of a value.
 #[derive(Debug)]
 pub enum Edit<'a> {
     /// Writes bytes at an offset of a string, which is extended at least to that offset.
     Overwrite(usize, &'a [u8]),
-    /// Adds an element at an end of a list.
-    Push(End, &'a [u8]),
+    /// Adds elements at an end of a list, one after the other.
+    Push(End, &'a [&'a [u8]]),
     /// Removes so many elements from the front, and from the back.
     Trim(usize, usize),
     /// Replaces the element at a position.
@@ -204,14 +206,18 @@ fn of_list(
         let view = list.as_deref().map(List::view);
         match Step::read(&mut reader)? {
             Step::Push(end, count) => {
-                for _ in 0..count {
-                    emit(Edit::Push(end, reader.bytes()?));
+                for done in (0..count).step_by(MAX_PUSHED) {
+                    let elements = &mut [&[][..]; MAX_PUSHED][..MAX_PUSHED.min(count - done)];
+                    for element in &mut *elements {
+                        *element = reader.bytes()?;
+                    }
+                    emit(Edit::Push(end, elements));
                 }
             }
             Step::Trim(front, back) => emit(Edit::Trim(front, back)),
             Step::Set(at, element) => emit(Edit::Replace(at, element)),
             Step::Insert(at, element) => match view.ok_or(Malformed)? {
-                view if at == view.len() => emit(Edit::Push(End::Right, element)),
+                view if at == view.len() => emit(Edit::Push(End::Right, &[element])),
                 view => view.visit::<NoEdits>(at..at + 1, End::Left, pages, |next| {
                     emit(Edit::Insert(at, element, next));
                     Ok(ControlFlow::Break(()))

@@ -91,7 +91,7 @@ pub(super) fn charge_all(server: &Server, clients: &[Arc<Client>]) {
     // The longest mailbox stands for all, because their sum counts a message once per subscriber.
     let messages = clients.iter().map(|client| client.mailbox().bytes()).max().unwrap_or(0);
     let shared = sources + interpreters + messages + ferric_resp::pool::bytes();
-    account.set(Purpose::Idle, shared as u64);
+    account.set(Purpose::Idle, shared as u64 + server.node.replicas.memory_bytes());
 }
 
 /// Charges the `bytes` of replies that the application has collected for a client. Returns whether

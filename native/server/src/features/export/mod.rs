@@ -22,15 +22,13 @@ use std::io::Write;
 use ferric_engine::{OpenError, Options, ReadOnlyStore};
 
 use crate::base::clock::wall_clock_us;
+use crate::state::export::MAX_READING_BYTES;
 use crate::state::export::summary::{Error, Summary};
 use walk::Source;
 
 pub use ferric_commands::families::dump::{Flavor, Target};
 pub use file::OutputFile;
 pub use save::save_if_due;
-
-/// Memory for reading, besides the index and the largest value.
-const MAX_MEMORY: u64 = 64 << 20;
 
 /// Database counts to try when opening a directory. A store does not record how many it needs, and
 /// each takes memory.
@@ -68,7 +66,7 @@ pub fn export_directory(
     request: Request,
     sink: Box<dyn Write + Send>,
 ) -> Result<Summary, Error> {
-    options.max_memory = MAX_MEMORY;
+    options.max_memory = MAX_READING_BYTES;
     let mut opened = open(&options, DATABASE_COUNTS[0]);
     for databases in &DATABASE_COUNTS[1..] {
         if matches!(opened, Err(OpenError::Config(_))) {

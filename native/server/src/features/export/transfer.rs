@@ -14,14 +14,14 @@ use ferric_runtime::thread;
 use super::save_file::SaveFile;
 use super::slots::{Slot, take_export_slot};
 use super::walk::Source;
-use super::{MAX_MEMORY, OutputFile, Request};
+use super::{OutputFile, Request};
 use crate::node::server::Server;
 use crate::state::export::queue::{ClientSink, CountingSink, Event, Shared, Transfer};
+use crate::state::export::reading_bytes;
 use crate::state::export::summary::{Error, Summary};
 
 /// How long a follower may take to catch up with its leader.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(30);
-const MIN_MEMORY: u64 = 16 << 20;
 
 /// Where the file goes.
 pub(crate) enum Destination {
@@ -95,7 +95,7 @@ impl Task {
         }
         let copy = engine.temporary_copy(&slot.dir).map_err(Error::Failed)?;
         let mut options = copy.options();
-        options.max_memory = (engine.max_memory() / 4).clamp(MIN_MEMORY, MAX_MEMORY);
+        options.max_memory = reading_bytes(engine.max_memory());
         options.cancelled = Arc::clone(&shared.cancelled);
         if let Destination::Save(file) = &mut destination {
             file.reserve_bytes = engine.stats().disk_reserve_bytes;

@@ -53,8 +53,8 @@ impl Editor<'_> {
                 self.on_key("BITFIELD", &[b"INCRBY", b"u8", &number(8 * (len - 1)), b"0"]);
             }
             Edit::Overwrite(offset, bytes) => self.on_key("SETRANGE", &[&number(offset), bytes]),
-            Edit::Push(End::Left, element) => self.on_key("LPUSH", &[element]),
-            Edit::Push(End::Right, element) => self.on_key("RPUSH", &[element]),
+            Edit::Push(End::Left, elements) => self.on_key("LPUSH", elements),
+            Edit::Push(End::Right, elements) => self.on_key("RPUSH", elements),
             Edit::Trim(front, back) => {
                 self.on_key("LTRIM", &[&number(front), &number(-1 - back as i64)]);
             }

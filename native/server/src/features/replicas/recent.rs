@@ -38,7 +38,7 @@ pub(super) struct Known {
 #[derive(Default)]
 pub(super) struct Recent {
     keys: IndexMap<Name, Known, HashKeys>,
-    bytes: usize,
+    pub bytes: usize,
     pub max_bytes: usize,
 }
 

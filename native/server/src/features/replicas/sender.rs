@@ -15,6 +15,7 @@ use super::pipe::{CHECK_INTERVAL, Pipe};
 use super::translate::Translator;
 use crate::base::clock::steady_ms;
 use crate::state::export::queue::{Event, Transfer};
+use crate::state::export::reading_bytes;
 use crate::state::export::summary::Error;
 use crate::state::replicas::link::{End, Milestone, Part};
 
@@ -53,6 +54,8 @@ pub(super) fn run(pipe: &Pipe, snapshot: Transfer) {
 fn send_snapshot(pipe: &Pipe, snapshot: Transfer) -> Result<Position, End> {
     let Pipe { link, node, .. } = pipe;
     let began_ms = steady_ms();
+    let stats = pipe.check()?.stats();
+    link.set_thread_bytes(reading_bytes(stats.max_memory) + stats.index_bytes);
     // The export has checked all data by then, so a replica that is refused keeps what it has.
     let (position, length) = match next_event(pipe, &snapshot, b"\n")? {
         Event::Start { position, length } => (position, length),
@@ -72,7 +75,10 @@ fn send_snapshot(pipe: &Pipe, snapshot: Transfer) -> Result<Position, End> {
     loop {
         match next_event(pipe, &snapshot, b"")? {
             Event::Chunk(chunk) => pipe.send(Part::Preamble, &chunk)?,
-            Event::End(Ok(_)) => return Ok(position),
+            Event::End(Ok(_)) => {
+                link.set_thread_bytes(0);
+                return Ok(position);
+            }
             event => return Err(failure(event)),
         }
     }

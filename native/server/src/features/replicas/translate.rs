@@ -302,6 +302,7 @@ impl Translator {
         }
         self.send_libraries();
         self.out.commit();
+        self.out.pipe.link.set_thread_bytes(self.recent.bytes as u64);
         Ok(())
     }
 

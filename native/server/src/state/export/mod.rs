@@ -23,6 +23,15 @@ pub(crate) const MAX_EXPORTS: usize = 2;
 /// Redis's default for `list-max-listpack-size`.
 pub(crate) const LIST_NODE: NodeSize = NodeSize::Bytes(8 << 10);
 
+/// An export's memory for reading, besides the index and the largest value.
+const MIN_READING_BYTES: u64 = 16 << 20;
+pub(crate) const MAX_READING_BYTES: u64 = 64 << 20;
+
+/// That memory in a server with this budget.
+pub(crate) fn reading_bytes(budget: u64) -> u64 {
+    (budget / 4).clamp(MIN_READING_BYTES, MAX_READING_BYTES)
+}
+
 /// Which directories are in use.
 #[derive(Default)]
 pub(crate) struct Slots(pub(crate) [Arc<AtomicBool>; MAX_EXPORTS]);

@@ -79,6 +79,8 @@ struct State {
     reached: Milestone,
     /// The last sign of life from the replica.
     heard_ms: u64,
+    /// The memory of the export, and later of the translator.
+    thread_bytes: u64,
 }
 
 /// A session's end of a link.
@@ -160,6 +162,7 @@ impl Link {
             milestones: VecDeque::new(),
             reached: Milestone { offset, address, current_ms: steady_ms() },
             heard_ms: steady_ms(),
+            thread_bytes: 0,
         });
         Arc::new(Link { id, plan, max_backlog_bytes, state, changed: Condvar::default() })
     }
@@ -191,6 +194,15 @@ impl Link {
 
     pub(crate) fn silent_ms(&self) -> u64 {
         steady_ms().saturating_sub(self.state.lock().heard_ms)
+    }
+
+    pub(crate) fn set_thread_bytes(&self, bytes: u64) {
+        self.state.lock().thread_bytes = bytes;
+    }
+
+    pub(super) fn memory_bytes(&self) -> u64 {
+        let state = self.state.lock();
+        state.thread_bytes + (state.backlog.capacity() + state.preamble.capacity()) as u64
     }
 
     pub(crate) fn ended(&self) -> Option<End> {

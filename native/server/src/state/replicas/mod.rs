@@ -112,6 +112,11 @@ impl Replicas {
         stops.iter().map(|stop| (stop.plan.clone(), stop.reason.clone())).collect()
     }
 
+    /// What the caches have to leave to the replicas.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.links().iter().map(|link| link.memory_bytes()).sum()
+    }
+
     /// How far the slowest replica is behind a log that ends at `written`.
     pub(crate) fn max_lag_ms(&self, written: u64) -> u64 {
         self.links().iter().map(|link| link.status(written).lag_ms).max().unwrap_or(0)
