@@ -11,7 +11,16 @@ from pathlib import Path
 
 from migration.servers import certificate
 from replicas.replica import Replica, count
-from support import HOST, TIMEOUT_S, Process, Server, form_cluster, free_port, seed, wait_until
+from support import (
+    HOST,
+    TIMEOUT_S,
+    Process,
+    Server,
+    form_cluster,
+    free_port,
+    seed,
+    wait_until,
+)
 
 # With these, a few elements make an object, and a few more make pages.
 TINY = ["stream-node-max-entries", 3, "max-whole-elements", 20, "set-max-intset-entries", 4]

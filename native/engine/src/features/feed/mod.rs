@@ -19,6 +19,7 @@ pub use source::Archived;
 pub use stored::Stored;
 
 use crate::Lsn;
+use crate::base::crc;
 use crate::engine::Engine;
 use crate::format::meta::Meta;
 use crate::format::record::frame::{BLOCK, Frame};
@@ -317,7 +318,7 @@ impl Reader<'_> {
         for at in (0..key_len + value_len).step_by(MAX_VALUE) {
             let len = MAX_VALUE.min(key_len + value_len - at);
             let chunk = source.bytes(number, address + (HEADER + at) as u64, len as u64)?;
-            sum = crc32c::crc32c_append(sum, chunk);
+            sum = crc::append(sum, chunk);
             self.record.extend_from_slice(&chunk[..len.min(kept - self.record.len())]);
         }
         if sum == u32_at(&head, 0) { Ok(header) } else { Err(FeedError::Corrupt(address)) }
