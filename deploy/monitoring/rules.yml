@@ -98,6 +98,24 @@ groups:
             Another node was probably restored from an older copy. `cluster status` names the
             directory with the writes. Follow "A node has diverged" in the cluster runbook.
 
+      - alert: FerricStoreStandbyBehind
+        expr: ferricstore_migration_lag_seconds > 60 or ferricstore_migration_state{state="stopped"} == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: A standby or a live migration has stopped, or is over a minute behind.
+          description: >-
+            `migration_state` and `migration_error` in INFO say why. Restore the link before the
+            source's log exceeds FERRICSTORE_FEED_RETENTION, or a standby needs a full copy.
+
+      - alert: FerricStoreStandbyWarning
+        expr: ferricstore_migration_warning == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: A standby's users or clock differ from its source's, or its log is not kept.
+          description: Correct what `migration_warning` in INFO names.
+
       - alert: FerricStoreArchiveBehind
         expr: ferricstore_archive_lag_seconds > 60
         for: 2m

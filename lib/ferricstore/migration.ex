@@ -1,6 +1,7 @@
 defmodule FerricStore.Migration do
   @moduledoc """
-  Moves the data of a running Redis or Valkey server into a store, without downtime.
+  Moves the data of a running Redis or Valkey server into a store, without downtime. With a
+  FerricStore server as its source, the store is that server's standby.
 
       :ok = FerricStore.Migration.follow("redis.internal", 6379, password: "secret")
       %{state: :streaming, lag_bytes: 0} = FerricStore.Migration.status()
@@ -31,7 +32,10 @@ defmodule FerricStore.Migration do
           skipped: non_neg_integer(),
           exceeds_maxmemory: boolean(),
           blocked_by: String.t() | nil,
-          error: String.t() | nil
+          error: String.t() | nil,
+          standby: boolean(),
+          lag_seconds: non_neg_integer(),
+          warning: String.t() | nil
         }
 
   @states Map.new(~w(connecting syncing streaming waiting stopped)a, &{Atom.to_string(&1), &1})
@@ -88,7 +92,7 @@ defmodule FerricStore.Migration do
 
   defp field({"state", state}), do: {:state, Map.fetch!(@states, state)}
 
-  defp field({name, flag}) when name in ~w(complete exceeds_maxmemory),
+  defp field({name, flag}) when name in ~w(complete exceeds_maxmemory standby),
     do: {String.to_atom(name), flag == 1}
 
   defp field({name, value}), do: {String.to_atom(name), if(value != "", do: value)}

@@ -289,6 +289,9 @@ defmodule FerricStore.HTTP.Metrics do
       metric("migration_lag_seconds", :gauge, "Age of the oldest data not yet applied.", [
         {"", "", Map.get(status, "lag_ms", 0) / 1000}
       ]),
+      metric("migration_warning", :gauge, "1 if INFO has a warning about this standby.", [
+        {"", "", if(Map.get(status, "warning", "") == "", do: 0, else: 1)}
+      ]),
       for(
         {name, type, help, key} <- @migration,
         do: metric("migration_" <> name, type, help, [{"", "", Map.get(status, key, 0)}])

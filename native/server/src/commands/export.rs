@@ -21,6 +21,7 @@ use crate::features::replicas;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::server::Server;
 use crate::node::session::Session;
+use crate::node::standby;
 use crate::state::clients::Transport;
 use crate::state::export::queue::{Event, Transfer};
 use crate::state::export::{ExportState, Framing, Stream, put_summary};
@@ -40,6 +41,14 @@ const REFUSAL_DELAY_MS: u64 = 1000;
 fn replconf(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (pairs, []) = args[1..].as_chunks::<2>() else { return Err(SYNTAX) };
     let state = &mut ctx.caller.session.exporting;
+    if let &[[option, name]] = pairs
+        && option == standby::OPTION.as_bytes()
+    {
+        ctx.reply.simple(&replicas::standby::greet(ctx.caller.server, name)?);
+        state.introduction.standby = Some(String::from_utf8_lossy(name).into());
+        ctx.caller.session.group = Some(ctx.caller.server.groups().routes.load().record.id);
+        return Ok(());
+    }
     for &[option, value] in pairs {
         match &option.to_ascii_lowercase()[..] {
             // Only Redis 8 sends this, but its first releases hold no more than 7.4 does.
@@ -132,15 +141,22 @@ fn serve_replica(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     let plan = replicas::plan(server, session);
     let refused = |reason: String| Fault::from(replicas::refusal(&reason));
-    replicas::admit(server, &plan, id).map_err(refused)?;
+    // A standby sends its cursor as the ID, and never gets a snapshot in answer to that.
+    let cursor = Some(id).filter(|_| plan.standby.is_some() && id != b"?");
+    replicas::admit(server, &plan, if cursor.is_some() { b"" } else { id }).map_err(refused)?;
+    let at = match cursor {
+        Some(it) => Some((replicas::standby::position_of(server, it)?, offset.or(Err(SYNTAX))?)),
+        None => None,
+    };
     if offset.is_ok_and(|offset| replicas::resume(server, session, &plan, (id, offset))) {
         ctx.reply.simple("CONTINUE");
         return Ok(());
     }
     let request = Request { target: plan.target, ..Request::SNAPSHOT };
-    let destination = Destination::Replica { databases: plan.databases };
+    let destination =
+        Destination::Replica { databases: plan.databases, is_standby: plan.standby.is_some() };
     let export = || Transfer::start(server, request, destination).map_err(|it| it.to_string());
-    replicas::start(server, session, plan, export).map_err(refused)
+    replicas::start(server, session, plan, at, export).map_err(refused)
 }
 
 fn require_connection(session: &Session) -> Outcome {

@@ -8,7 +8,7 @@ use crate::features::replicaof::status::migration_status;
 use crate::features::replicaof::{Field, Status};
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::replicaof::records::{
-    Consent, Data, Keys, Link, Position, Records, SYNTAX, Source,
+    Consent, Data, Keys, Link, MAX_CLOCK_DIFFERENCE_MS, Position, Records, SYNTAX, Source,
 };
 
 pub(crate) const HANDLERS: Handlers = &[
@@ -30,6 +30,14 @@ const INCOMPLETE: Fault = Fault::error(
     "ERR the full sync is incomplete; wait for it, or keep the incomplete data with \
      FERRICSTORE.FOLLOW STOP FORCE",
 );
+const WOULD_EVICT: Fault = Fault::error(
+    "ERR the standby's data exceeds maxmemory, and keys would be evicted; raise that, or accept it \
+     with FERRICSTORE.FOLLOW STOP FORCE",
+);
+const WOULD_EXPIRE: Fault = Fault::error(
+    "ERR the standby's clock was over a minute ahead of its source's, and keys would expire early; \
+     check the clock, and then run FERRICSTORE.FOLLOW STOP FORCE",
+);
 
 /// `REPLICAOF host port` and `REPLICAOF NO ONE`
 fn replicaof(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
@@ -44,6 +52,7 @@ fn replicaof(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         is_known = is_same && position.link != Link::Stopped;
         if !is_same {
             position.consent = Consent::Anything;
+            position.may_copy = false;
         }
         (source.host, source.port) = (named.host, named.port);
         add_login(&mut source, login);
@@ -70,6 +79,10 @@ fn start(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         if replace || !is_same {
             position.consent = if replace { Consent::Anything } else { Consent::Nothing };
         }
+        // A script that repeats START during an outage must not allow a copy of whatever returns.
+        if !is_same || !position.is_standby || position.link == Link::Stopped {
+            position.may_copy = replace;
+        }
         let skips = std::mem::replace(&mut source.skips, old.skips.clone());
         skips.into_iter().for_each(|name| source.skip(name));
         // Repeating START to watch a migration must not cause a full sync.
@@ -86,12 +99,16 @@ fn resume(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     change(ctx, |records| {
         let Records { mut source, mut position } = records.ok_or(NOT_FOLLOWING)?;
         let mut options = args[2..].iter();
+        // Without RESYNC, a standby withdraws a request for a copy that has not begun.
+        position.may_copy &= !position.is_standby;
         while let Some(option) = options.next() {
             if is_option(option, "SKIP") {
                 source.skip(options.next().ok_or(SYNTAX)?.to_vec());
             } else if is_option(option, "RESYNC") {
                 position.consent = Consent::Anything;
-                if position.data == Data::Copy {
+                position.may_copy = true;
+                // A standby can still be promoted until the snapshot arrives.
+                if position.data == Data::Copy && !position.is_standby {
                     position.data = Data::Mixed;
                 }
             } else {
@@ -134,13 +151,16 @@ fn take_over(ctx: &mut Context<'_, '_>, is_forced: bool) -> Outcome {
         crate::features::replicaof::snapshot::content_counts(server, ctx.access)? == (0, 0)
     };
     let is_complete = !position.data.is_partial() && !has_nothing;
-    // A stopped migration has already reported what is missing, so it needs no FORCE.
-    if !is_complete && !is_forced && position.link != Link::Stopped {
+    // A stopped migration has already reported what is missing, so it needs no FORCE. A standby
+    // promises a state that its source had.
+    if !is_complete && !is_forced && (position.link != Link::Stopped || position.is_standby) {
         return Err(INCOMPLETE);
     }
     // The migration may have stopped while this command was waiting, which the job then reports.
     let is_running = position.link != Link::Stopped || ctx.caller.session.job().is_some();
-    if position.data == Data::Copy && is_running && !is_forced {
+    // Applying the beginning of a snapshot would spoil a complete standby.
+    let awaits_copy = position.is_standby && position.may_copy;
+    if position.data == Data::Copy && is_running && !is_forced && !awaits_copy {
         ctx.caller.job(|_, done| server.node.migration.drain(done))?;
     }
     let limit = server.config().eviction().limit();
@@ -148,6 +168,13 @@ fn take_over(ctx: &mut Context<'_, '_>, is_forced: bool) -> Outcome {
     let keys = Keys::new(ctx.access);
     ctx.access.set_adds_data(false);
     let mut locked = keys.lock(ctx.access)?;
+    // Unreadable records have no ID, and must be removable.
+    if !is_forced && (position.id != 0 || position.link != Link::Stopped) {
+        // The stored position, because a snapshot may have begun to arrive since the check above.
+        let standby = keys.read_position(&mut locked)?.filter(|it| it.is_standby);
+        let evicts = is_too_large && server.config().eviction().has_policy();
+        standby.map_or(Ok(()), |position| check_promotion(&position, evicts))?;
+    }
     keys.write(&mut locked, None)?;
     server.engine().set_has_source(false);
     server.node.migration.publish(None);
@@ -164,6 +191,19 @@ fn take_over(ctx: &mut Context<'_, '_>, is_forced: bool) -> Outcome {
     await_sync(ctx);
     ctx.reply.ok();
     Ok(())
+}
+
+/// Refuses a promotion after which the data would not be what the source had.
+fn check_promotion(position: &Position, evicts: bool) -> Outcome {
+    if position.data.is_partial() {
+        Err(INCOMPLETE)
+    } else if evicts {
+        Err(WOULD_EVICT)
+    } else if position.marked.clock_ahead_ms > MAX_CLOCK_DIFFERENCE_MS {
+        Err(WOULD_EXPIRE)
+    } else {
+        Ok(())
+    }
 }
 
 /// Stores the records that `edit` returns, if any, and makes the leader reconnect.
@@ -261,7 +301,7 @@ fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let lines = [
         "START <host> <port> [USER <name>] [PASSWORD <password>] [TLS] [CACERT <pem>]",
         "      [CERT <pem>] [KEY <pem>] [SNI <name>] [SKIP <name> ...] [REPLACE]",
-        "    Follow a Redis or Valkey server. Without REPLACE, the store must be empty.",
+        "    Follow Redis, Valkey or FerricStore. Without REPLACE, the store must be empty.",
         "STATUS",
         "    Return the state, progress and lag, or nil if the store follows no server.",
         "RESUME [RESYNC] [SKIP <name> ...]",

@@ -20,5 +20,6 @@ pub mod opening;
 pub(crate) mod seams;
 pub mod server;
 pub mod session;
+pub(crate) mod standby;
 mod tracking;
 mod uncommitted;

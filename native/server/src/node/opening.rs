@@ -77,7 +77,7 @@ pub type Watcher = Box<dyn Fn() -> bool + Send>;
 /// A node's openings.
 #[derive(Default)]
 pub(crate) struct Openings {
-    current: Current,
+    pub(crate) current: Current,
     ends: Mutex<VecDeque<End>>,
     watchers: Mutex<Vec<Watcher>>,
 }

@@ -20,6 +20,8 @@ pub(super) fn examine(env: &Environment) -> Option<Finding> {
         finding.problem("The data is falling behind. See docs/guides/live-migration.md.")
     } else if status.number("exceeds_maxmemory") != 0 {
         finding.problem("The data exceeds maxmemory. Raise that before the takeover.")
+    } else if !status.text("warning").is_empty() {
+        finding.problem(&format!("Not ready for a promotion: {}.", status.text("warning")))
     } else {
         finding.advise("Clients cannot write until REPLICAOF NO ONE.")
     })

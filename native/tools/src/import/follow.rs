@@ -22,6 +22,8 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) const OUTAGE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The lag up to which the server counts as caught up. A busy source never lets it reach zero.
 const SYNCED_LAG_MS: u64 = 100;
+/// A standby's lag includes the time since the source's last heartbeat.
+const SYNCED_STANDBY_LAG_MS: u64 = 1000;
 
 /// The options that describe the source.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -129,7 +131,9 @@ impl Status {
     }
 
     pub(super) fn is_synced(&self) -> bool {
-        self.text("state") == "streaming" && self.number("lag_ms") <= SYNCED_LAG_MS
+        let max_ms =
+            if self.number("standby") == 0 { SYNCED_LAG_MS } else { SYNCED_STANDBY_LAG_MS };
+        self.text("state") == "streaming" && self.number("lag_ms") <= max_ms
     }
 
     /// Warnings for the final summary.
@@ -140,6 +144,9 @@ impl Status {
         }
         if self.number("exceeds_maxmemory") != 0 {
             text += "the data exceeds maxmemory, which applies from the takeover on\n";
+        }
+        if !self.text("warning").is_empty() {
+            text += &format!("{}\n", self.text("warning"));
         }
         text
     }
@@ -225,11 +232,12 @@ fn start_and_watch(
 }
 
 pub(super) fn failure(status: &Status) -> String {
-    match (status.text("error"), status.text("blocked_by")) {
-        (error, "") => {
-            error.replace("FERRICSTORE.FOLLOW RESUME RESYNC", "this again with --replace")
-        }
-        (error, name) => {
+    let error =
+        status.text("error").replace("FOLLOW RESUME RESYNC", "FOLLOW RESUME with --replace");
+    let error = error.replace("run FERRICSTORE.FOLLOW RESUME", "run this again");
+    match status.text("blocked_by") {
+        "" => error,
+        name => {
             format!("{error}; to continue without it, run this again with --skip '{name}'")
         }
     }

@@ -18,7 +18,7 @@ use crate::node::catalog::changes::await_commit;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::acl::Account;
 use crate::state::acl::password::Password;
-use crate::state::acl::tokens::{PREFIX, RANDOM_BYTES, is_token};
+use crate::state::acl::tokens::{KEY_PREFIX, PREFIX, RANDOM_BYTES, is_token};
 
 /// The command handlers.
 pub(crate) const HANDLERS: Handlers = &[
@@ -117,7 +117,7 @@ pub(crate) fn holder(
 }
 
 fn key_of(token: &[u8]) -> Vec<u8> {
-    [b"tokens/", &Sha256::digest(token)[..]].concat()
+    [KEY_PREFIX, &Sha256::digest(token)[..]].concat()
 }
 
 /// Binds a token to a password. The token is part of the digest, so that an attacker who reads the

@@ -191,7 +191,9 @@ fn replace_definitions(ctx: &mut Context<'_, '_>, indexes: &[StoredIndex]) -> Ou
 /// Empties databases. As in Redis, their indexes are dropped too.
 pub(crate) fn flush(ctx: &mut Context<'_, '_>, databases: &[u16]) -> Outcome {
     let key = ctx.access.reserved_key(definitions::KEY);
-    if matches!(ctx.access.value_info(&key), Ok(None)) {
+    // A standby gets the resulting definitions from its source.
+    let is_standby = ctx.caller.session.source.as_ref().is_some_and(|it| it.is_standby);
+    if is_standby || matches!(ctx.access.value_info(&key), Ok(None)) {
         return Ok(ctx.access.flush(databases)?);
     }
     atomically(ctx, |ctx| {

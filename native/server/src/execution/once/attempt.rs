@@ -20,7 +20,8 @@ use crate::node::session::Session;
 use crate::state::refusal;
 use crate::state::transactions::Multi;
 
-pub(crate) const PREFIX: &[u8] = b"once/";
+pub(crate) use crate::node::once::PREFIX;
+
 /// Maximum bytes of arguments that are hashed on a normal scheduler.
 pub(crate) const MAX_HASHED_BYTES: usize = 64 << 10;
 

@@ -79,5 +79,11 @@ pub fn export_directory(
 fn open(options: &Options, databases: u16) -> Result<Source, OpenError> {
     let now_ms = wall_clock_us() / 1000;
     let store = ReadOnlyStore::open(crate::node::opening::for_values(options.clone(), databases))?;
-    Ok(Source { store, databases, now_ms, cancelled: options.cancelled.clone() })
+    Ok(Source {
+        store,
+        databases,
+        now_ms,
+        is_for_standby: false,
+        cancelled: options.cancelled.clone(),
+    })
 }

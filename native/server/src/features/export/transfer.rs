@@ -32,6 +32,7 @@ pub(crate) enum Destination {
     /// Like `ClientWithLength`, for a replica with so many databases that then follows the log.
     Replica {
         databases: u16,
+        is_standby: bool,
     },
     File(PathBuf),
     /// The file of SAVE and BGSAVE.
@@ -103,7 +104,8 @@ impl Task {
         // A cluster node may reopen its store meanwhile, and needs the old engine's memory then.
         drop(engine);
         let mut source = super::open(&options, databases).map_err(Error::failed)?;
-        if matches!(destination, Destination::Replica { .. }) {
+        if let Destination::Replica { is_standby, .. } = destination {
+            source.is_for_standby = is_standby;
             // The log may yet renew what has expired by now, and otherwise deletes it.
             source.now_ms = 0;
         }
@@ -127,7 +129,7 @@ fn write(
             return file.write(length_of(source, request)?, |sink| source.write(request, sink));
         }
         Destination::ClientWithLength => shared.push(Event::Length(length_of(source, request)?)),
-        Destination::Replica { databases } => {
+        Destination::Replica { databases, .. } => {
             source.check_for_replica(databases)?;
             let position = source.store.engine().feed_position(0, true).map_err(Error::failed)?;
             shared.push(Event::Start { position, length: length_of(source, request)? });

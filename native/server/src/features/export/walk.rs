@@ -14,6 +14,7 @@ use ferric_rdb::encode::Writer;
 use ferric_sharding::SlotSet;
 
 use super::Request;
+use crate::node::standby::{self, Message};
 use crate::state::export::LIST_NODE;
 use crate::state::export::summary::{Error, Losses, Summary, beyond_databases, key_name};
 use crate::state::groups;
@@ -27,6 +28,7 @@ pub(super) struct Source {
     pub store: ReadOnlyStore,
     pub databases: u16,
     pub now_ms: u64,
+    pub is_for_standby: bool,
     pub cancelled: Arc<AtomicBool>,
 }
 
@@ -70,6 +72,9 @@ impl Source {
         if !request.is_functions_only && !request.is_keys_only {
             self.write_search_indexes(&mut writer)?;
         }
+        if self.is_for_standby {
+            self.write_records(&mut writer)?;
+        }
         let encoding = Encoding { target, list_node: LIST_NODE, now_ms };
         let (owned, losses) =
             (record.has_foreign_keys().then(|| record.slots.clone()), Losses::default());
@@ -103,6 +108,24 @@ impl Source {
             });
         }
         found.map_or(Ok(()), Err)
+    }
+
+    /// Writes the reserved keys that a standby copies.
+    fn write_records(&self, writer: &mut Writer) -> Result<(), Error> {
+        let space = self.store.engine().reserved_space();
+        let walked = self.store.for_each(space, self.now_ms, &mut |key, entry, _| {
+            if standby::is_copied(key) {
+                let image = entry.image();
+                let record =
+                    Message::Record { key, expiry_ms: entry.meta.expiry_ms, value: Some(&image) };
+                writer.auxiliary(standby::OPTION, record.encode());
+            }
+            if writer.has_failed() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+        walked.map_err(|ScanError { key, cause }| {
+            let key = key.unwrap_or_default();
+            Error::Failed(format!("cannot read the internal key '{}': {cause}", key.escape_ascii()))
+        })
     }
 
     fn write_search_indexes(&self, writer: &mut Writer) -> Result<(), Error> {

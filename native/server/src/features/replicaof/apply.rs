@@ -14,7 +14,7 @@ use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::thread;
 
 use super::prefetch::{self, Reads};
-use super::{End, Hooks, slots};
+use super::{End, Hooks, slots, standby};
 use crate::base::errors::OwnError;
 use crate::base::progress::Next;
 use crate::execution::nested::nested;
@@ -23,7 +23,7 @@ use crate::node::server::Server;
 use crate::node::session::Session;
 use crate::state::clients::{Peer, Transport};
 use crate::state::replicaof::connection::Connection;
-use crate::state::replicaof::records::{Keys, Link, Position, Records, Source};
+use crate::state::replicaof::records::{Data, Keys, Link, Marked, Position, Records, Source};
 use crate::state::replicaof::{Failure, SourceSession, State, Work, shown};
 use crate::state::transactions::Multi;
 
@@ -42,6 +42,8 @@ const MAX_LOGGED: u64 = 20;
 pub(super) struct Batch {
     commands: Multi,
     units: Vec<Unit>,
+    /// A standby's marks, each with the index of the unit that it ends.
+    marks: Vec<(usize, Marked)>,
     /// The number of items skipped since the last unit ended.
     skipped: u64,
 }
@@ -63,6 +65,10 @@ impl Batch {
     pub(super) fn end_unit(&mut self, offset: u64) {
         let skipped = std::mem::take(&mut self.skipped);
         self.units.push(Unit { end: self.commands.len(), offset, skipped });
+    }
+
+    pub(super) fn mark(&mut self, marked: Marked) {
+        self.marks.push((self.units.len(), marked));
     }
 
     /// See [`Reads::start`].
@@ -193,6 +199,15 @@ impl<'h> Applier<'h> {
         source_of(&mut self.session).json_version = Some(version);
     }
 
+    /// Whether this connection is to a FerricStore server.
+    pub(super) fn is_standby(&self) -> bool {
+        self.session.source.as_ref().is_some_and(|it| it.is_standby)
+    }
+
+    pub(super) fn become_standby(&mut self) {
+        source_of(&mut self.session).is_standby = true;
+    }
+
     /// Stores and logs why the attempt has ended, unless the last one ended the same way.
     pub(super) fn record_end(&mut self, end: End) {
         let (link, blocked_by, error) = match end {
@@ -218,12 +233,17 @@ impl<'h> Applier<'h> {
     /// Applies the complete units of a batch, and empties it. The store gets `position`, with the
     /// offset of the last unit that was applied.
     pub(super) fn apply(&mut self, batch: &mut Batch, position: &Position) -> Result<(), End> {
-        let Batch { mut commands, units, .. } = std::mem::take(batch);
+        let Batch { mut commands, units, marks, .. } = std::mem::take(batch);
         let (mut first, mut end, mut skipped) = (0, units.len(), position.skipped);
         while first < units.len() {
             let start = first.checked_sub(1).map_or(0, |before| units[before].end);
             let mut position = Position { offset: units[end - 1].offset, ..position.clone() };
             position.skipped = skipped + units[first..end].iter().map(|it| it.skipped).sum::<u64>();
+            if let Some((_, marked)) = marks.iter().rfind(|(unit, _)| *unit < end) {
+                position.marked.clone_from(marked);
+                position.data = Data::Copy;
+                position.link = Link::Streaming;
+            }
             let work = Work {
                 commands,
                 range: start..units[end - 1].end,
@@ -335,6 +355,7 @@ fn handlers(server: &Server) -> HandlerTable {
     TABLE.get_or_init(|| {
         let handler = |entry: &CommandEntry| match entry.is(Trait::RunsTransaction) {
             true => Some(run_work as Handler),
+            false if entry.full_name == "replconf" => Some(standby::records::write as Handler),
             false => server.node.seams.handlers[entry.index],
         };
         entries().iter().map(handler).collect()

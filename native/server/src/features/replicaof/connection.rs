@@ -21,6 +21,8 @@ use crate::state::replicaof::spool::{Input, Spool, Writer};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Redis's `repl-timeout`. A source sends something at least every ten seconds.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
+/// A FerricStore source streams something every second, and another of its nodes may be alive.
+pub(super) const STANDBY_SILENCE_TIMEOUT: Duration = Duration::from_secs(20);
 /// A diskless source sends no commands until it has an acknowledgement after its snapshot.
 const ACK_INTERVAL: Duration = Duration::from_millis(200);
 const READ_SIZE: usize = 256 << 10;
@@ -80,8 +82,8 @@ impl Connection {
     ) -> Result<(Arc<Connection>, Box<dyn Read + Send>), End> {
         let source = applier.source();
         let tls = Tls::of(source, applier.store().get()?.config()).map_err(End::Broken)?;
-        let socket =
-            connect(source).map_err(|why| End::Broken(format!("cannot connect: {why}")))?;
+        let socket = connect(source, applier.position().is_standby)
+            .map_err(|why| End::Broken(format!("cannot connect: {why}")))?;
         socket.set_nodelay(true)?;
         socket.set_write_timeout(Some(SILENCE_TIMEOUT))?;
         socket.set_read_timeout(Some(CONNECT_TIMEOUT))?;
@@ -140,7 +142,8 @@ impl Connection {
                 Err(error) => match error.kind() {
                     ErrorKind::Interrupted => {}
                     ErrorKind::WouldBlock | ErrorKind::TimedOut => {
-                        break format!("the source has been silent for {SILENCE_TIMEOUT:?}");
+                        let silent_s = self.spool.idle().as_secs();
+                        break format!("the source has been silent for {silent_s}s");
                     }
                     _ => break format!("the connection has failed: {error}"),
                 },
@@ -171,9 +174,14 @@ impl Connection {
     }
 }
 
-fn connect(source: &Source) -> io::Result<TcpStream> {
+fn connect(source: &Source, is_standby: bool) -> io::Result<TcpStream> {
     let mut outcome = Err(ErrorKind::NotFound.into());
-    for address in (source.host.as_str(), source.port).to_socket_addrs()? {
+    let mut addresses: Vec<_> = (source.host.as_str(), source.port).to_socket_addrs()?.collect();
+    if is_standby {
+        // Any node of the source will do, and the first may be cut off from the others.
+        fastrand::shuffle(&mut addresses);
+    }
+    for address in addresses {
         outcome = outcome.or_else(|_| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT));
     }
     outcome

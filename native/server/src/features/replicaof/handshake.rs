@@ -3,7 +3,11 @@
 use std::io::{BufRead, Read};
 
 use super::apply::Applier;
+use super::standby::Standby;
+use super::standby::admission::{admit, needs_copy};
 use super::{End, slots};
+use crate::base::clock::wall_clock_us;
+use crate::node::standby::{Greeting, OPTION};
 use crate::state::replicaof::connection::Connection;
 use crate::state::replicaof::records::{Consent, Data, Link, Position};
 use crate::state::replicaof::shown;
@@ -20,16 +24,19 @@ pub(super) struct FullSync {
     pub keys: Option<u64>,
 }
 
-/// Returns `None` if the source continues its command stream at the store's offset.
+/// Sends a command, and returns its reply: a string, or the text of an error.
+type Ask<'a> = dyn FnMut(&[&[u8]]) -> Result<Result<String, String>, End> + 'a;
+
+/// Returns no full sync if the source continues its command stream at the store's position.
 pub(super) fn run(
     applier: &mut Applier<'_>,
     connection: &Connection,
     input: &mut Input<'_>,
-) -> Result<Option<FullSync>, End> {
+) -> Result<(Option<FullSync>, Option<Standby>), End> {
     let server = applier.store().get()?;
     let source = applier.source();
     let [user, password] = server.config().source_login();
-    let own_slots = slots::of_group(&server);
+    let name = format!("{:016x}", server.engine().timeline().0);
     drop(server);
     let user = source.user.clone().unwrap_or(user);
     let password = source.password.clone().unwrap_or(password);
@@ -46,9 +53,70 @@ pub(super) fn run(
     // A user for replication may be allowed nothing but REPLCONF and PSYNC.
     let info = ask(&[b"INFO"])?.ok();
     let info = info.as_deref();
-    if field(info, "ferricstore_version").is_some() {
-        return Err(End::stopped("the source is a FerricStore server, not Redis or Valkey"));
+    let is_ferricstore = field(info, "ferricstore_version").is_some();
+    if is_ferricstore || info.is_none() {
+        let answer = ask(&[b"REPLCONF", OPTION.as_bytes(), name.as_bytes()])?;
+        if let Some(greeting) = answer.as_deref().ok().and_then(Greeting::decode) {
+            return with_ferricstore(applier, &mut ask, info, greeting);
+        }
+        match answer {
+            _ if !is_ferricstore && !applier.position().is_standby => {}
+            Err(why) if !why.starts_with("ERR Unrecognized") => {
+                return Err(refusal("REPLCONF", Some(&why)));
+            }
+            _ if is_ferricstore => {
+                return Err(End::stopped(
+                    "the source's release of FerricStore cannot have a standby; upgrade it, and \
+                     run FERRICSTORE.FOLLOW RESUME",
+                ));
+            }
+            _ => {}
+        }
     }
+    Ok((with_redis(applier, &mut ask, info)?, None))
+}
+
+fn with_ferricstore(
+    applier: &mut Applier<'_>,
+    ask: &mut Ask<'_>,
+    info: Option<&str>,
+    greeting: Greeting,
+) -> Result<(Option<FullSync>, Option<Standby>), End> {
+    let mut position = applier.position().clone();
+    let cursor = admit(applier, &greeting)?;
+    applier.become_standby();
+    let next = cursor.as_ref().map_or("-1".into(), |_| (position.offset + 1).to_string());
+    if cursor.is_none() {
+        position.marked.current_at_ms = wall_clock_us() / 1000;
+    }
+    let standby = Some(Standby::new(&greeting, position.marked.clone()));
+    let answer = ask(&[b"PSYNC", cursor.as_deref().unwrap_or("?").as_bytes(), next.as_bytes()])?;
+    let answer = answer.map_err(|why| match why.strip_prefix("NOCURSOR ") {
+        Some(why) => needs_copy(&shown(why.as_bytes())),
+        None => refusal("PSYNC", Some(&why)),
+    })?;
+    match (&answer.split(' ').collect::<Vec<_>>()[..], cursor) {
+        (["FULLRESYNC", _, "0"], None) => {
+            let replication_id = greeting.history;
+            Ok((Some(FullSync { replication_id, offset: 0, keys: info.map(keys) }), standby))
+        }
+        (["CONTINUE", ..], Some(_)) => {
+            record_continuation(applier, greeting.history).map(|()| (None, standby))
+        }
+        _ => Err(unexpected(answer.as_bytes())),
+    }
+}
+
+fn with_redis(
+    applier: &mut Applier<'_>,
+    ask: &mut Ask<'_>,
+    info: Option<&str>,
+) -> Result<Option<FullSync>, End> {
+    if applier.position().is_standby && !applier.position().may_copy {
+        return Err(needs_copy("the source is no longer a FerricStore server"));
+    }
+    let own_slots = slots::of_group(&*applier.store().get()?);
+    let source = applier.source();
     if field(info, "redis_mode").or(field(info, "server_mode")) == Some("sentinel") {
         return Err(End::stopped("the source is a Sentinel; follow the master that it names"));
     }
@@ -89,6 +157,11 @@ pub(super) fn run(
         ["CONTINUE", id] if position.data == Data::Copy && is_id(id) => id.to_owned(),
         _ => return Err(unexpected(answer.as_bytes())),
     };
+    record_continuation(applier, replication_id).map(|()| None)
+}
+
+fn record_continuation(applier: &mut Applier<'_>, replication_id: String) -> Result<(), End> {
+    let position = applier.position().clone();
     log::info!("migration: continuing at the source's offset {}", position.offset);
     let (partial_syncs, position) =
         (position.partial_syncs + 1, position.with_link(Link::Streaming));
@@ -96,9 +169,9 @@ pub(super) fn run(
         replication_id,
         partial_syncs,
         consent: Consent::Similar,
+        may_copy: false,
         ..position
-    })?;
-    Ok(None)
+    })
 }
 
 fn refusal(what: &str, why: Option<&str>) -> End {

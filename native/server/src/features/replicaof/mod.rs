@@ -9,7 +9,7 @@
 //! All state of a migration is in two [records](crate::state::replicaof::records) of the store.
 //! Commands only change the records, and a thread on the leader acts on them. Each batch of the
 //! source's commands is one transaction with the new position, so a restart or a failover applies
-//! nothing twice.
+//! nothing twice. With a FerricStore server as its source, the store is a [standby].
 
 mod apply;
 mod connection;
@@ -17,6 +17,7 @@ mod handshake;
 mod prefetch;
 mod slots;
 pub(crate) mod snapshot;
+mod standby;
 pub(crate) mod status;
 mod stream;
 #[cfg(test)]
@@ -149,10 +150,14 @@ fn follow(applier: &mut Applier<'_>, state: &State) -> End {
     let store = applier.store().clone();
     connection.run(reader, &store, |input| {
         applier.store().get()?;
-        if let Some(sync) = handshake::run(applier, &connection, input)? {
+        let (sync, standby) = handshake::run(applier, &connection, input)?;
+        if let Some(sync) = sync {
             snapshot::load(applier, &connection, input, sync)?;
         }
-        Err(stream::apply(applier, &connection, input))
+        if standby.is_some() {
+            connection.socket.set_read_timeout(Some(connection::STANDBY_SILENCE_TIMEOUT))?;
+        }
+        Err(stream::apply(applier, &connection, input, standby))
     })
 }
 

@@ -6,6 +6,7 @@
 
 use std::hash::BuildHasher;
 use std::io::Read;
+use std::ops::Range;
 
 use ferric_commands::families::dump::knows_module;
 use ferric_commands::table::named_by;
@@ -20,10 +21,13 @@ use ferric_search::Definition;
 use super::End;
 use super::apply::{Applier, Batch};
 use super::handshake::{FullSync, line, unexpected};
+use super::standby;
+use crate::base::clock::wall_clock_us;
 use crate::node::context::{Args, Fault};
 use crate::node::server::Server;
+use crate::node::standby::{Message, OPTION, is_copied};
 use crate::state::replicaof::connection::Connection;
-use crate::state::replicaof::records::{Consent, Data, Link, Position};
+use crate::state::replicaof::records::{Consent, Data, Link, Marked, Position};
 use crate::state::replicaof::shown;
 use crate::state::replicaof::spool::Input;
 use crate::state::search::definitions::{self, MAX_INDEXES};
@@ -34,6 +38,8 @@ const MAX_WHOLE_BYTES: usize = 8 << 20;
 const MAX_WHOLE_STREAM_BYTES: usize = if cfg!(test) { 1 << 10 } else { 64 << 20 };
 /// Bytes of function libraries, as for FUNCTION LOAD.
 const MAX_LIBRARY_BYTES: usize = 256 << 20;
+/// Stands for the reserved key space in [`Names`].
+const RESERVED: u64 = u64::MAX;
 const MARK_BYTES: usize = 40;
 /// The number of key names that are scanned and compared with the snapshot's at a time.
 const SCAN_COUNT: usize = 1000;
@@ -61,15 +67,21 @@ pub(super) fn load(
     drop(server);
     let is_related =
         old.replication_id == sync.replication_id || (own_keys, own_libraries) == (0, 0);
-    let consent = if is_related { Consent::Anything } else { old.consent };
+    // A standby has been admitted by stricter rules.
+    let is_standby = applier.is_standby();
+    let consent = if is_related || is_standby { Consent::Anything } else { old.consent };
     check_replacement(consent, own_keys, sync.keys)?;
     log::info!("migration: full sync from {}", applier.source().address());
+    let first_mark = Marked { current_at_ms: wall_clock_us() / 1000, ..Marked::default() };
     applier.record(Position {
         sync_bytes: 0,
         sync_total_bytes: 0,
         sync_keys: 0,
         sync_total_keys: sync.keys.unwrap_or(0),
         full_syncs: old.full_syncs + 1,
+        // An earlier copy remains what it is until the snapshot changes it.
+        is_standby: if old.data == Data::Own { is_standby } else { old.is_standby },
+        marked: if old.is_standby { old.marked.clone() } else { first_mark },
         ..old.clone().with_link(Link::Syncing)
     })?;
     // Keeps the source from timing out, and makes it send its commands to the spool meanwhile.
@@ -79,13 +91,19 @@ pub(super) fn load(
     let mut position = Position { sync_total_bytes: len, skipped: 0, ..applier.position().clone() };
     let overwrites = matches!(old.data, Data::Copy | Data::Mixed);
     position.data = if overwrites { Data::Mixed } else { Data::Partial };
-    if !overwrites {
+    position.is_standby = is_standby;
+    position.may_copy = false;
+    if !is_standby {
+        position.marked = Marked::default();
+    }
+    if !overwrites || is_standby {
         (position.replication_id, position.consent) =
             (sync.replication_id.clone(), Consent::Similar);
     }
-    let names = overwrites.then(Names::default);
+    let names = (overwrites || is_standby).then(Names::default);
     let (batch, libraries) = Default::default();
-    let indexes = Some(Vec::new());
+    // A standby gets the definitions as a record.
+    let indexes = (!is_standby).then(Vec::new);
     let mut loader =
         Loader { applier, batch, position, names, libraries, indexes, db: 0, stream_db: 0 };
     if !overwrites {
@@ -104,14 +122,21 @@ pub(super) fn load(
     // The source may not have reported its number of keys. Nothing of a tiny snapshot is applied
     // yet.
     check_replacement(consent, own_keys, Some(loader.position.sync_keys))?;
-    loader.delete_leftovers(databases)?;
+    // The reserved key space follows the databases.
+    let first = if overwrites { 0 } else { databases };
+    loader.delete_leftovers(first..databases + u16::from(is_standby))?;
     loader.replace_libraries(own_libraries)?;
     loader.select(loader.stream_db)?;
     loader.flush()?;
 
     let FullSync { replication_id, offset, .. } = sync;
-    let (data, consent, link) = (Data::Copy, Consent::Similar, Link::Streaming);
-    let position = Position { replication_id, offset, data, consent, link, ..loader.position };
+    let mut position =
+        Position { replication_id, offset, consent: Consent::Similar, ..loader.position };
+    // A standby's copy is complete at the first mark, which follows the users.
+    if !is_standby {
+        position.data = Data::Copy;
+        position.link = Link::Streaming;
+    }
     log::info!("migration: the full sync of {} keys is complete", position.sync_keys);
     applier.record(position)
 }
@@ -154,7 +179,7 @@ struct Loader<'l, 'h> {
     applier: &'l mut Applier<'h>,
     batch: Batch,
     position: Position,
-    /// Present if an earlier copy is being overwritten.
+    /// Present if an earlier copy is being overwritten, or a standby's reserved keys are.
     names: Option<Names>,
     libraries: Vec<Vec<u8>>,
     /// The source's search indexes, until they have been created.
@@ -181,6 +206,7 @@ impl Loader<'_, '_> {
                     self.replace_indexes()?;
                     self.select(db)?;
                 }
+                Some(Item::SearchIndexes(_)) if self.position.is_standby => {}
                 Some(Item::SearchIndexes(indexes)) => self.search_indexes(indexes)?,
                 Some(Item::Key(key)) => self.key(reader, &key)?,
                 Some(Item::Foreign(foreign)) => self.foreign(foreign)?,
@@ -255,8 +281,21 @@ impl Loader<'_, '_> {
             b"keydb-subexpire-when" => {
                 self.skip("subexpire", "the source has elements with KeyDB's expiry times".into())
             }
+            _ if name == OPTION.as_bytes() && self.position.is_standby => {
+                if let (Message::Record { key, .. }, Some(names)) =
+                    (standby::decode(value)?, &mut self.names)
+                {
+                    names.hashes.push(names.hasher.hash_one((RESERVED, key)));
+                }
+                self.record(value)
+            }
             _ => Ok(()),
         }
+    }
+
+    fn record(&mut self, message: &[u8]) -> Result<(), End> {
+        standby::records::add(&mut self.batch, message)?;
+        self.end_unit()
     }
 
     fn library(&mut self, code: Vec<u8>) -> Result<(), End> {
@@ -331,24 +370,28 @@ impl Loader<'_, '_> {
 
     fn note_key(&mut self, name: &[u8]) {
         self.position.sync_keys += 1;
-        if let Some(Names { hasher, hashes }) = &mut self.names {
+        if let Some(Names { hasher, hashes }) = &mut self.names
+            && self.position.data == Data::Mixed
+        {
             hashes.push(hasher.hash_one((self.db, name)));
         }
     }
 
     /// Deletes the keys of the earlier copy that the snapshot does not have.
-    fn delete_leftovers(&mut self, databases: u16) -> Result<(), End> {
+    fn delete_leftovers(&mut self, spaces: Range<u16>) -> Result<(), End> {
         let Some(Names { hasher, mut hashes }) = self.names.take() else { return Ok(()) };
         hashes.sort_unstable();
-        for db in 0..databases {
+        for db in spaces {
             let mut cursor = Some(0);
             while let Some(from) = cursor {
                 let server = self.applier.store().get()?;
+                let is_reserved = db == server.engine().reserved_space();
+                let space = if is_reserved { RESERVED } else { db.into() };
                 let scanned = server.with_access(|access| {
                     access.set_replaying(true);
                     let mut names = Vec::new();
                     let next = access.scan_names(db, from, SCAN_COUNT, &mut |name, _| {
-                        if hashes.binary_search(&hasher.hash_one((u64::from(db), name))).is_err() {
+                        if hashes.binary_search(&hasher.hash_one((space, name))).is_err() {
                             names.push(name.to_vec());
                         }
                     })?;
@@ -357,10 +400,14 @@ impl Loader<'_, '_> {
                 drop(server);
                 let failed = |_| End::Broken("cannot read the names of the store's keys".into());
                 let (next, names) = scanned.map_err(failed)?;
-                if !names.is_empty() {
+                if is_reserved {
+                    for key in names.iter().filter(|name| is_copied(name)) {
+                        self.record(&Message::Record { key, expiry_ms: 0, value: None }.encode())?;
+                    }
+                } else if !names.is_empty() {
                     self.select(db.into())?;
+                    names.iter().try_for_each(|name| self.run(&[b"DEL", name]))?;
                 }
-                names.iter().try_for_each(|name| self.run(&[b"DEL", name]))?;
                 cursor = Some(next).filter(|next| *next != 0);
             }
         }

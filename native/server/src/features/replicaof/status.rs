@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::base::clock::wall_clock_us;
 use crate::node::context::Context;
 use crate::node::discovery::Service;
 use crate::node::server::Server;
@@ -50,6 +51,9 @@ pub fn migration_status(server: &Server) -> Option<Status> {
     if let Some(connection) = &view.connection {
         (position.lag_bytes, position.lag_ms) = connection.spool.lag();
     }
+    if position.is_standby {
+        position.lag_ms = (wall_clock_us() / 1000).saturating_sub(position.marked.current_at_ms);
+    }
     Some(Status {
         host: source.host.clone(),
         port: source.port,
@@ -89,6 +93,9 @@ impl Status {
             ("exceeds_maxmemory", Number(self.exceeds_max_data.into())),
             ("blocked_by", Text(it.blocked_by.clone())),
             ("error", Text(it.error.clone())),
+            ("standby", Number(it.is_standby.into())),
+            ("lag_seconds", Number(it.lag_ms / 1000)),
+            ("warning", Text(it.marked.warning.clone())),
         ]
     }
 
@@ -101,7 +108,7 @@ impl Status {
     pub(crate) fn awaits_first_snapshot(&self) -> bool {
         let Position { data, link, error, .. } = &self.position;
         let is_reached = *link == Link::Syncing || self.idle_s.is_some() && error.is_empty();
-        *data == Data::Own && is_reached
+        *data == Data::Own && (is_reached || self.position.is_standby)
     }
 
     fn is_up(&self) -> bool {

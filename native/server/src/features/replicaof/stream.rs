@@ -14,7 +14,9 @@ use ferric_values::pattern::is_option;
 use super::End;
 use super::apply::{Applier, Batch};
 use super::prefetch::Reads;
+use super::standby::Standby;
 use crate::node::context::Args;
+use crate::node::standby::OPTION;
 use crate::state::replicaof::connection::Connection;
 use crate::state::replicaof::shown;
 use crate::state::replicaof::spool::Input;
@@ -24,10 +26,11 @@ pub(super) fn apply(
     applier: &mut Applier<'_>,
     connection: &Arc<Connection>,
     input: &mut Input<'_>,
+    standby: Option<Standby>,
 ) -> End {
     let (batch, waiting) = (Batch::default(), None);
     let mut stream =
-        Stream { applier, connection, batch, waiting, is_in_multi: false, is_asked: true };
+        Stream { applier, connection, batch, waiting, standby, is_in_multi: false, is_asked: true };
     let Err(end) = stream.run(input);
     // Apply what was received before the end instead of requesting it again: the source may never
     // return.
@@ -40,6 +43,8 @@ struct Stream<'s, 'h> {
     batch: Batch,
     /// The previous batch, if it is not applied yet.
     waiting: Option<Waiting>,
+    standby: Option<Standby>,
+    /// For a standby, all commands between two marks count as one transaction.
     is_in_multi: bool,
     /// The source waits for an acknowledgement.
     is_asked: bool,
@@ -85,6 +90,18 @@ impl Stream<'_, '_> {
     }
 
     fn command(&mut self, args: Args<'_>) -> Result<(), End> {
+        if let Some(standby) = &mut self.standby {
+            match args {
+                [b"REPLCONF", option, message] if *option == OPTION.as_bytes() => {
+                    let store = self.applier.store();
+                    self.is_in_multi = !standby.receive(store, &mut self.batch, message)?;
+                    return Ok(());
+                }
+                [b"EXEC"] => return Ok(()),
+                [b"PING" | b"REPLCONF", ..] => {}
+                _ => self.is_in_multi = true,
+            }
+        }
         let Some(entry) = named_by(args).filter(|entry| entry.accepts(args.len())) else {
             return self.unsupported(args);
         };

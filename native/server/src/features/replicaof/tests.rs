@@ -1,6 +1,8 @@
 //! A scripted source, for the states that a real one cannot be held in. `scripts/check migration`
 //! runs against real ones.
 
+mod standby;
+
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, mpsc};
@@ -111,12 +113,16 @@ impl Rig {
         self.until(|it| it.link == Link::Stopped)
     }
 
-    /// Answers the handshake, and returns the commands in it, of which the last is PSYNC.
-    fn accept(&self, info: &str) -> (Source, Vec<String>) {
+    fn connected(&self) -> Source {
         let socket = self.listener.accept().expect("a connection").0;
         socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
-        let (mut source, mut seen) =
-            (Source { socket, decoder: Decoder::new(), offset: 0 }, vec![]);
+        Source { socket, decoder: Decoder::new(), offset: 0 }
+    }
+
+    /// Answers the handshake, and returns the commands in it, of which the last is PSYNC.
+    fn accept(&self, info: &str) -> (Source, Vec<String>) {
+        let mut source = self.connected();
+        let mut seen = Vec::new();
         while let Some(command) = source.command() {
             seen.push(command.clone());
             match command.split(' ').next() {

@@ -14,6 +14,7 @@ mod output;
 mod pipe;
 mod recent;
 mod sender;
+pub(crate) mod standby;
 #[cfg(test)]
 mod tests;
 mod translate;
@@ -23,6 +24,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::families::dump::{Flavor, Target};
 use ferric_engine::Engine;
+use ferric_engine::feed::Position;
 use ferric_runtime::random::random_u64;
 use ferric_runtime::thread;
 use sha2::{Digest, Sha256};
@@ -73,8 +75,14 @@ pub(crate) fn plan(server: &Server, session: &Session) -> Plan {
     };
     let peer = session.client().address();
     let host = peer.rsplit_once(':').map_or(&*peer, |(host, _)| host);
+    let address = format!("{host}:{}", introduction.port);
+    let standby = introduction.standby.clone();
+    if standby.is_some() {
+        return Plan { address, standby, target: Target::ANY, databases: server.databases() };
+    }
     Plan {
-        address: format!("{host}:{}", introduction.port),
+        address,
+        standby,
         target: Target { flavor, has_modules: tunables.replica_modules.get() != 0 },
         databases: tunables.replica_databases.get().try_into().unwrap_or(u16::MAX),
     }
@@ -129,27 +137,41 @@ pub(crate) fn resume(
     true
 }
 
-/// Starts a new link on this session, with the snapshot that `export` begins.
+/// How a link begins.
+pub(crate) enum Begin {
+    Snapshot(Transfer),
+    /// With a standby that has the log up to this position, and the commands up to this offset.
+    At(Position, u64),
+}
+
+/// Starts a new link on this session, at a standby's position and offset, or else with the snapshot
+/// that `export` begins.
 pub(crate) fn start(
     server: &Server,
     session: &mut Session,
     plan: Plan,
+    at: Option<(Position, u64)>,
     export: impl FnOnce() -> Result<Transfer, String>,
 ) -> Result<(), String> {
     let engine = server.engine();
     // Before the export, which ends no earlier.
-    let hold = engine.hold_log(engine.durable());
+    let hold = engine.hold_log(at.as_ref().map_or(engine.durable(), |(it, _)| it.unread()));
+    let offset = at.as_ref().map_or(0, |(_, offset)| *offset);
     let id = format!("{}{:016x}", history(engine), random_u64());
     let backlog_bytes = (engine.max_memory() / 32).clamp(MIN_BACKLOG_BYTES, MAX_BACKLOG_BYTES);
-    let link = Link::new(id, plan, (0, hold.get()), 1 << backlog_bytes.ilog2());
+    let link = Link::new(id, plan, (offset, hold.get()), 1 << backlog_bytes.ilog2());
     // On a failure, dropping this ends the link.
-    let attachment = link.attach(session.client(), 0).filter(|_| server.node.replicas.add(&link));
+    let attachment =
+        link.attach(session.client(), offset).filter(|_| server.node.replicas.add(&link));
     let attachment =
         attachment.ok_or(format!("{MAX_LINKS} replicas are connected to this node"))?;
-    let snapshot = export()?;
+    let begin = match at {
+        Some((position, offset)) => Begin::At(position, offset),
+        None => Begin::Snapshot(export()?),
+    };
     let pipe = Pipe::new(server, link, hold);
     let thread = thread::Builder::named("ferric-replica");
-    let started = thread.spawn(move || sender::run(&pipe, snapshot));
+    let started = thread.spawn(move || sender::run(&pipe, begin));
     started.map_err(|error| format!("cannot start a thread: {error}"))?;
     connection::take_over(session, attachment);
     Ok(())

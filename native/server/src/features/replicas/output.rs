@@ -43,6 +43,10 @@ impl Output {
         Output { pipe, buffer, flushed: offset, db: 0, selected: None, is_in_transaction: false }
     }
 
+    pub(super) fn is_for_standby(&self) -> bool {
+        self.pipe.link.plan.standby.is_some()
+    }
+
     /// The replica's offset after the commands so far.
     pub(super) fn offset(&self) -> u64 {
         self.flushed + self.buffer.len() as u64

@@ -37,6 +37,14 @@ impl Pipe {
         self.check_bounds().inspect_err(|end| self.link.end(end.clone()))
     }
 
+    /// Like [`Pipe::check`], for the engine's server.
+    pub(super) fn server(&self) -> Result<Arc<Server>, End> {
+        let engine = self.check()?;
+        let server =
+            self.node.openings.current.get().filter(|it| Arc::ptr_eq(it.engine(), &engine));
+        server.ok_or_else(|| End::Closed("the store is closed".into()))
+    }
+
     fn check_bounds(&self) -> Result<Arc<Engine>, End> {
         let closed = || End::Closed("the store is closed".into());
         let engine = self.engine.upgrade().ok_or_else(closed)?;
@@ -45,6 +53,9 @@ impl Pipe {
             Err(End::Closed(reason.into()))
         } else if engine.durable().saturating_sub(self.hold.get()) > max_lag {
             Err(End::Restart(format!("it is more than serve-replicas-max-lag ({max_lag}) behind")))
+        } else if self.link.plan.standby.is_some() && !self.link.is_attached() {
+            // It returns with its cursor, and needs nothing of this link.
+            Err(End::Closed("it has disconnected".into()))
         } else if self.link.silent_ms() > MAX_SILENCE_S * 1000 {
             Err(End::Closed(format!("it has been silent for {MAX_SILENCE_S} s")))
         } else {

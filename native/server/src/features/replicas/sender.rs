@@ -11,7 +11,9 @@ use ferric_engine::{Engine, Lsn};
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::thread;
 
+use super::Begin;
 use super::pipe::{CHECK_INTERVAL, Pipe};
+use super::standby::{self, Marker};
 use super::translate::Translator;
 use crate::base::clock::steady_ms;
 use crate::state::export::queue::{Event, Transfer};
@@ -31,8 +33,14 @@ const RETRY_FACTOR: u64 = 4;
 const MIN_RETRY_MS: u64 = 5_000;
 const MAX_RETRY_MS: u64 = 300_000;
 
-pub(super) fn run(pipe: &Pipe, snapshot: Transfer) {
-    let serve = || Sender::new(pipe, send_snapshot(pipe, snapshot)?, 0).run();
+pub(super) fn run(pipe: &Pipe, begin: Begin) {
+    let serve = || {
+        let mut sender = match begin {
+            Begin::Snapshot(snapshot) => Sender::new(pipe, send_snapshot(pipe, snapshot)?, 0),
+            Begin::At(at, offset) => Sender::new(pipe, standby::continue_at(pipe, at)?, offset),
+        };
+        sender.run().inspect_err(|end| standby::report_end(&mut sender.translator.out, end))
+    };
     let outcome = catch_unwind(AssertUnwindSafe(serve));
     let Err(end) = outcome.unwrap_or_else(|_| Err(End::Stopped("internal error".into())));
     let Pipe { link, node, .. } = pipe;
@@ -134,6 +142,7 @@ impl Interval {
 struct Sender<'p> {
     pipe: &'p Pipe,
     translator: Translator,
+    marker: Option<Marker>,
     position: Position,
     /// What the rounds so far amount to.
     progress: Milestone,
@@ -152,6 +161,7 @@ impl Sender<'_> {
             translator: Translator::new(pipe.clone(), offset),
             progress: Milestone { offset, address: position.unread(), current_ms: steady_ms() },
             position,
+            marker: pipe.link.plan.standby.as_deref().map(Marker::new),
             goal: None,
             asked: offset,
             pings: Interval::new(PING_INTERVAL_MS),
@@ -159,7 +169,7 @@ impl Sender<'_> {
         }
     }
 
-    fn run(mut self) -> Result<Infallible, End> {
+    fn run(&mut self) -> Result<Infallible, End> {
         loop {
             let engine = self.pipe.check()?;
             // A replica reads nothing while it loads its snapshot.
@@ -184,6 +194,11 @@ impl Sender<'_> {
         if self.translator.is_exact() {
             self.pipe.link.add_milestone(self.progress);
             self.pipe.hold.set(self.progress.address);
+        }
+        if let Some(marker) = self.marker.as_mut().filter(|_| self.translator.is_exact()) {
+            marker.step(&mut self.translator.out, &self.position, self.progress)?;
+            // Marks take the place of pings.
+            self.pings = Interval::new(PING_INTERVAL_MS);
         }
         let out = &mut self.translator.out;
         if self.hurries.is_due() {

@@ -20,6 +20,7 @@ use super::edits::{Editor, Obstacle};
 use super::output::{Output, number};
 use super::pipe::Pipe;
 use super::recent::{Name, NameRef, Recent};
+use super::standby;
 use crate::base::clock::steady_ms;
 use crate::state::export::summary::{beyond_databases, key_name};
 use crate::state::groups;
@@ -133,6 +134,8 @@ impl Translator {
                 Ok(())
             }
             Logged::Swap { spaces } => self.swap(spaces),
+            // A standby hides those keys by their expiry times, until it is promoted.
+            Logged::ExpiryMark if self.out.is_for_standby() => Ok(()),
             Logged::ExpiryMark => Err(End::Restart(
                 "keys have expired without being named in the log, as on a full disk".into(),
             )),
@@ -199,6 +202,10 @@ impl Translator {
     ) -> Result<bool, End> {
         let Translator { out, target, placeholder, recent, .. } = self;
         let key = name.1;
+        if standby::send_delta(out, key, meta, delta) {
+            recent.forget(name);
+            return Ok(true);
+        }
         let mut editor = Editor { out, key, target: *target, placeholder: placeholder.as_bytes() };
         let mut outcome = Ok(());
         let was_persistent = recent.update(name, |known| {
@@ -273,13 +280,16 @@ impl Translator {
 
     /// A reserved key has got this value, or is deleted.
     fn reserved(&mut self, key: &[u8], value: Option<(Meta, &[u8])>) -> Result<(), End> {
+        standby::send_record(&mut self.out, key, value);
         let value = value.map(|(_, value)| value);
         if let Some(name) = library_name(key) {
             self.libraries.insert(name.to_vec(), value.map(<[u8]>::to_vec));
         } else if key == groups::stored::KEY
             && value.and_then(Record::decode).is_some_and(|record| record.has_foreign_keys())
         {
-            return Err(End::Restart("slots are moving to or from this group".into()));
+            // A standby learns at its next connection that its source is sharded.
+            let end = if self.out.is_for_standby() { End::Closed } else { End::Restart };
+            return Err(end("slots are moving to or from this group".into()));
         }
         Ok(())
     }

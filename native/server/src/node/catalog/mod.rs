@@ -16,6 +16,7 @@ pub(crate) mod pushed;
 mod startup;
 #[cfg(test)]
 mod tests;
+pub(crate) mod users;
 
 use std::borrow::Cow;
 use std::sync::Arc;

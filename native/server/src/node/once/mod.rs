@@ -4,6 +4,9 @@ pub(crate) mod count;
 
 use crate::state::transactions::Queued;
 
+/// Begins the reserved key of an id's record.
+pub(crate) const PREFIX: &[u8] = b"once/";
+
 /// The state of a ONCE around a blocking command.
 #[derive(Default)]
 pub(crate) struct Wait {

@@ -25,8 +25,8 @@ mod user;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
 use ferric_commands::RedisVersion;
 use ferric_commands::table::CommandEntry;
@@ -72,6 +72,7 @@ pub struct Acl {
     users: RwLock<BTreeMap<Box<[u8]>, Arc<Account>>>,
     /// Serializes changes to users, so that none is lost.
     changing: Mutex<()>,
+    version: AtomicU64,
     /// Whether clients have to log in before they can do anything.
     closed: AtomicBool,
     /// Whether new users may use all channels (`acl-pubsub-default`).
@@ -97,6 +98,7 @@ impl Acl {
             users: RwLock::new(BTreeMap::from([(DEFAULT.into(), Arc::clone(&default))])),
             default,
             changing: Mutex::default(),
+            version: AtomicU64::new(0),
             closed: AtomicBool::new(false),
             open_channels: AtomicBool::new(false),
             slow_passwords: AtomicBool::new(false),
@@ -159,6 +161,11 @@ impl Acl {
     /// The user of this name.
     pub(crate) fn find(&self, name: &[u8]) -> Option<Arc<Account>> {
         self.users.read().get(name).cloned()
+    }
+
+    /// Grows after every change of a user.
+    pub(crate) fn version(&self) -> u64 {
+        self.version.load(Acquire)
     }
 
     /// All users, sorted by name.
@@ -284,6 +291,7 @@ impl Acl {
                 self.slow_users.fetch_add(user.has_slow_password().into(), Relaxed);
                 let account = Account::new(name, user);
                 self.users.write().insert(name.into(), Arc::clone(&account));
+                self.version.fetch_add(1, Release);
                 account
             }
         }
@@ -295,6 +303,7 @@ impl Acl {
         let account = self.users.write().remove(name)?;
         self.slow_users.fetch_sub(account.user().has_slow_password().into(), Relaxed);
         account.close();
+        self.version.fetch_add(1, Release);
         Some(account)
     }
 
@@ -402,6 +411,7 @@ impl Acl {
         self.slow_users.fetch_sub(account.user().has_slow_password().into(), Relaxed);
         account.set(user);
         self.closed.store(!self.default.user().needs_no_login(), Relaxed);
+        self.version.fetch_add(1, Release);
     }
 
     /// Checks that a client's user may run a command with these arguments, and records a denial.

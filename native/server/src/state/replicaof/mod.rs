@@ -93,6 +93,8 @@ pub(crate) fn shown(bytes: &[u8]) -> String {
 pub(crate) struct SourceSession {
     /// The source's version of RedisJSON.
     pub(crate) json_version: Option<u32>,
+    /// The source is a FerricStore server.
+    pub(crate) is_standby: bool,
     pub(crate) work: Option<Work>,
 }
 

@@ -16,6 +16,9 @@ const POSITION_KEY: &[u8] = b"source/position";
 /// Bounds the record, and so the number of names to skip.
 const MAX_SOURCE_BYTES: usize = 1 << 20;
 
+/// By how much the clocks of a standby and its source may differ.
+pub(crate) const MAX_CLOCK_DIFFERENCE_MS: u64 = 60_000;
+
 pub(crate) const SYNTAX: Fault = Fault::error("ERR syntax error");
 const UNREADABLE: Fault =
     Fault::error("ERR the migration's state is unreadable; end it with REPLICAOF NO ONE");
@@ -209,6 +212,23 @@ pub(crate) struct Position {
     /// The argument for `SKIP` that lets a stopped migration continue; empty if there is none.
     pub blocked_by: String,
     pub error: String,
+    /// The data is from a FerricStore server, whose history is in `replication_id`.
+    pub is_standby: bool,
+    /// REPLACE or RESYNC has asked for one full copy. A FerricStore source goes by this and not by
+    /// `consent`, which a mere REPLICAOF gives.
+    pub may_copy: bool,
+    pub marked: Marked,
+}
+
+/// What a standby knows from the last mark that it has applied.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Marked {
+    pub cursor: String,
+    /// The data has all that the source had committed at this time, by the standby's wall clock.
+    pub current_at_ms: u64,
+    /// By how much that clock was ahead of the source's.
+    pub clock_ahead_ms: u64,
+    pub warning: String,
 }
 
 impl Position {
@@ -233,6 +253,9 @@ impl Position {
         let mut args: Vec<_> = self.numbers().iter().map(ToString::to_string).collect();
         args.extend([self.data.name(), self.consent.name(), self.link.name()].map(String::from));
         args.extend([self.db.to_string(), self.replication_id, self.blocked_by, self.error]);
+        let Marked { cursor, current_at_ms, clock_ahead_ms, warning } = self.marked;
+        args.extend([self.is_standby.to_string(), self.may_copy.to_string()]);
+        args.extend([cursor, current_at_ms.to_string(), clock_ahead_ms.to_string(), warning]);
         encode(&args)
     }
 
@@ -243,7 +266,7 @@ impl Position {
         for number in position.numbers() {
             *number = next()?.parse().ok()?;
         }
-        Some(Position {
+        let position = Position {
             data: Data::parse(next()?)?,
             consent: Consent::parse(next()?)?,
             link: Link::parse(next()?)?,
@@ -251,6 +274,19 @@ impl Position {
             replication_id: next()?.into(),
             blocked_by: next()?.into(),
             error: next()?.into(),
+            ..position
+        };
+        // The record of release 0.3.0 ends here.
+        let Some(is_standby) = next() else { return Some(position) };
+        Some(Position {
+            is_standby: is_standby.parse().ok()?,
+            may_copy: next()?.parse().ok()?,
+            marked: Marked {
+                cursor: next()?.into(),
+                current_at_ms: next()?.parse().ok()?,
+                clock_ahead_ms: next()?.parse().ok()?,
+                warning: next()?.into(),
+            },
             ..position
         })
     }

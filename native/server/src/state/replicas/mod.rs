@@ -22,6 +22,8 @@ const STOP_KEPT_MS: u64 = 60_000;
 pub(crate) struct Introduction {
     pub(crate) port: u16,
     pub(crate) flavor: Option<Flavor>,
+    /// The name of a [standby](crate::node::standby).
+    pub(crate) standby: Option<String>,
 }
 
 /// Who a replica is, and what it can hold.
@@ -31,6 +33,7 @@ pub(crate) struct Plan {
     pub(crate) address: String,
     pub(crate) target: Target,
     pub(crate) databases: u16,
+    pub(crate) standby: Option<String>,
 }
 
 /// A replica that cannot be served until something changes.

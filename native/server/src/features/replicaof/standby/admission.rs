@@ -1,0 +1,73 @@
+//! Decides whether this store may follow a FerricStore source, and whether it may be overwritten.
+
+use crate::features::replicaof::apply::Applier;
+use crate::features::replicaof::snapshot::content_counts;
+use crate::features::replicaof::{End, slots};
+use crate::node::standby::Greeting;
+use crate::state::replicaof::records::{Data, Position};
+
+/// An earlier release would not keep a standby's cursor.
+const CLUSTER_VERSION: u32 = 5;
+/// The name to skip for a standby that needs no login, although its source does.
+const PASSWORD: &str = "password";
+
+const SHARDED_SOURCE: &str = "the source is sharded, and a standby can follow only a single \
+    group; protect the source with an archive, and end this standby with REPLICAOF NO ONE";
+const SHARDED_STANDBY: &str =
+    "a sharded cluster cannot be a standby; end this with REPLICAOF NO ONE, and use a single group";
+const NOT_FINALIZED: &str = "a standby needs cluster version 5: upgrade all of its nodes, and run \
+    bin/ferricstore cluster finalize";
+const FOLLOWING_SOURCE: &str = "the source itself follows a server, perhaps this one; run \
+    REPLICAOF NO ONE on the one that is to accept writes, and FERRICSTORE.FOLLOW RESUME on the other";
+const OPEN: &str = "the source needs a login, and this server would show its data without one; \
+    set a password here, and run FERRICSTORE.FOLLOW RESUME";
+
+/// Returns the cursor to continue at, or `None` if a full copy is to begin.
+pub(crate) fn admit(applier: &Applier<'_>, source: &Greeting) -> Result<Option<String>, End> {
+    let server = applier.store().get()?;
+    let Position { data, replication_id, may_copy, marked, .. } = applier.position();
+    let is_complete = applier.position().is_standby && *data == Data::Copy;
+    let continues = is_complete && !may_copy;
+    if source.is_sharded {
+        return Err(End::stopped(SHARDED_SOURCE));
+    } else if slots::of_group(&server).is_some() {
+        return Err(End::stopped(SHARDED_STANDBY));
+    } else if !server.gate().has_version(CLUSTER_VERSION) {
+        return Err(End::Broken(NOT_FINALIZED.into()));
+    } else if source.has_source && continues {
+        return Err(End::Broken(FOLLOWING_SOURCE.into()));
+    } else if source.has_source {
+        // Retrying would overwrite this store as soon as the other one is promoted.
+        return Err(End::stopped(FOLLOWING_SOURCE));
+    } else if source.databases > server.databases() {
+        return Err(End::stopped(format!(
+            "the source has {} databases; restart with as many, and run FERRICSTORE.FOLLOW RESUME",
+            source.databases
+        )));
+    }
+    let is_same_history = *replication_id == source.history;
+    if continues && is_same_history {
+        return Ok(Some(marked.cursor.clone()));
+    }
+    let counts = server.with_access(|access| content_counts(&server, access));
+    let is_empty = counts.map_err(|_| End::Cancelled)? == (0, 0) && !is_complete;
+    let was_interrupted = data.is_partial() && is_same_history;
+    if !(*may_copy || is_empty || was_interrupted) {
+        return Err(needs_copy(match applier.position().is_standby {
+            true => "the source is another store, or has been emptied, restored or sharded",
+            false => "this store has data of its own",
+        }));
+    }
+    if source.needs_login && !server.needs_login() && !applier.source().is_skipped(PASSWORD) {
+        return Err(End::Stopped { name: PASSWORD.into(), message: OPEN.into() });
+    }
+    Ok(None)
+}
+
+/// Leaves the decision on a full copy to an operator.
+pub(crate) fn needs_copy(cause: &str) -> End {
+    End::stopped(format!(
+        "{cause}; to replace the data here by the source's, run FERRICSTORE.FOLLOW RESUME RESYNC, \
+         or keep it and accept writes with REPLICAOF NO ONE"
+    ))
+}

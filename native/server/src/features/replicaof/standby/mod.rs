@@ -1,0 +1,83 @@
+//! A standby: a live migration whose source is a FerricStore server.
+//!
+//! Its stream has [further messages](crate::node::standby). A unit of a batch reaches from one mark
+//! to the next, and the mark's cursor is stored with it. The data is therefore always a state that
+//! the source had, and any node of the source can continue from there.
+
+pub(super) mod admission;
+mod clock;
+pub(super) mod records;
+mod users;
+
+use super::End;
+use super::apply::{Batch, Store};
+use crate::node::standby::{Greeting, Mark, Message};
+use crate::state::replicaof::records::{MAX_CLOCK_DIFFERENCE_MS, Marked};
+use crate::state::replicaof::shown;
+use clock::SourceClock;
+use users::CopiedUsers;
+
+/// The state of one connection to the source.
+pub(super) struct Standby {
+    clock: SourceClock,
+    users: CopiedUsers,
+    last: Marked,
+}
+
+impl Standby {
+    /// `last` is the mark that the store has.
+    pub(super) fn new(greeting: &Greeting, last: Marked) -> Standby {
+        let clock = SourceClock::new(greeting.sent_ms);
+        Standby { clock, users: CopiedUsers::default(), last }
+    }
+
+    /// Takes a message of the stream, and returns whether it is a mark.
+    pub(super) fn receive(
+        &mut self,
+        store: &Store,
+        batch: &mut Batch,
+        message: &[u8],
+    ) -> Result<bool, End> {
+        match decode(message)? {
+            Message::Mark(mark) => {
+                self.pass(store, mark)?;
+                batch.mark(self.last.clone());
+                return Ok(true);
+            }
+            Message::Stop(why) => {
+                let cause = format!("the source cannot continue: {}", shown(why));
+                return Err(admission::needs_copy(&cause));
+            }
+            Message::Users { needs_login, users } => self.users.receive(needs_login, users),
+            Message::Record { .. } | Message::Delta { .. } => records::add(batch, message)?,
+        }
+        Ok(false)
+    }
+
+    fn pass(&mut self, store: &Store, mark: Mark<'_>) -> Result<(), End> {
+        let server = store.get()?;
+        let sent_at_ms = self.clock.local_time_of(mark.sent_ms);
+        let mut warnings = self.users.update(&server).to_vec();
+        warnings.extend((!mark.warning.is_empty()).then(|| shown(mark.warning)));
+        if sent_at_ms.abs_diff(mark.wall_ms) > MAX_CLOCK_DIFFERENCE_MS {
+            warnings.push("the clock differs from the source's by more than a minute".into());
+        }
+        let warning = warnings.join("; ");
+        if !warning.is_empty() && warning != self.last.warning {
+            log::warn!("standby: {warning}");
+        }
+        self.last = Marked {
+            cursor: String::from_utf8_lossy(mark.cursor).into(),
+            current_at_ms: sent_at_ms.checked_sub(mark.age_ms).unwrap_or(self.last.current_at_ms),
+            clock_ahead_ms: sent_at_ms.saturating_sub(mark.wall_ms),
+            warning,
+        };
+        Ok(())
+    }
+}
+
+pub(super) fn decode(message: &[u8]) -> Result<Message<'_>, End> {
+    const UNKNOWN: &str = "the source has sent a message that this release does not know; upgrade \
+        the standby, and run FERRICSTORE.FOLLOW RESUME";
+    Message::decode(message).ok_or_else(|| End::stopped(UNKNOWN))
+}

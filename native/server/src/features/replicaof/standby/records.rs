@@ -1,0 +1,67 @@
+//! Writes what no command can: the source's reserved keys, and its deltas of documents and filters.
+
+use ferric_commands::table::lookup;
+use ferric_engine::{Entry, MAX_REWRITTEN, Malformed, Meta, Op};
+use ferric_values::{registry, string};
+
+use crate::features::replicaof::End;
+use crate::features::replicaof::apply::Batch;
+use crate::node::context::{Args, Context, Fault, Outcome};
+use crate::node::standby::{Message, OPTION};
+use crate::state::search::definitions;
+
+const DIFFERS: Fault = Fault::error(
+    "ERR a value differs from the source's; copy that again with FERRICSTORE.FOLLOW RESUME RESYNC",
+);
+
+/// Adds a message to a batch, for [`write()`].
+pub(crate) fn add(batch: &mut Batch, message: &[u8]) -> Result<(), End> {
+    let entry = lookup(b"replconf").expect("one of our commands");
+    batch.add(entry, &[b"REPLCONF", OPTION.as_bytes(), message])
+}
+
+/// The handler of REPLCONF in the source's session.
+pub(crate) fn write(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    match Message::decode(args[2]) {
+        Some(Message::Record { key, expiry_ms, value }) => write_record(ctx, key, expiry_ms, value),
+        Some(Message::Delta { key, kind, expiry_ms, delta }) => {
+            write_delta(ctx, key, Meta { kind, expiry_ms, ..Meta::default() }, delta)
+        }
+        _ => Err(Malformed.into()),
+    }
+}
+
+fn write_record(
+    ctx: &mut Context<'_, '_>,
+    name: &[u8],
+    expiry_ms: u64,
+    value: Option<&[u8]>,
+) -> Outcome {
+    let key = ctx.access.reserved_key(name);
+    let put = |value| Op::Put { key, meta: string::meta(expiry_ms), value };
+    if value.is_some() {
+        ctx.access.set_adds_data(true);
+    }
+    ctx.access.acquire(&key)?.write(&[value.map_or(Op::Delete { key }, put)])?;
+    if name == definitions::KEY {
+        let search = ctx.caller.server.search();
+        search.note_definitions_changed();
+        search.tend();
+    }
+    Ok(())
+}
+
+fn write_delta(ctx: &mut Context<'_, '_>, name: &[u8], meta: Meta, delta: &[u8]) -> Outcome {
+    let key = ctx.key(name);
+    ctx.access.set_adds_data(true);
+    let mut locked = ctx.access.acquire(&key)?;
+    let entry = locked.get(&key)?.filter(|it| it.meta.kind == meta.kind).ok_or(DIFFERS)?;
+    let meta = Meta { flags: entry.meta.flags, ..meta };
+    if entry.object.is_some() || entry.value.len() > MAX_REWRITTEN {
+        return Ok(locked.write(&[Op::Patch { key, meta, delta }])?);
+    }
+    // A value that has shrunk may have stayed an object only in the source.
+    let mut object = registry::decode(entry.meta, entry.value)?;
+    object.apply(delta).map_err(|_| DIFFERS)?;
+    Ok(locked.put(&key, meta, &Entry::of_object(meta, &*object, 0).image())?)
+}

@@ -1,0 +1,129 @@
+//! Sends a standby its marks, and the users.
+
+use ferric_engine::Lsn;
+use ferric_engine::feed::Position;
+
+use super::pin::Pin;
+use super::send;
+use crate::base::clock::{steady_ms, wall_clock_us};
+use crate::features::replicas::output::Output;
+use crate::node::server::Server;
+use crate::node::standby::{Mark, Message};
+use crate::state::acl::DEFAULT;
+use crate::state::feed::cursor::Signer;
+use crate::state::replicas::link::{End, Milestone};
+
+/// The time between the marks of an idle source. The standby stores each.
+const HEARTBEAT_MS: u64 = if cfg!(test) { 20 } else { 1000 };
+/// How often a follower asks its leader whether it is up to date.
+const BARRIER_INTERVAL_MS: u64 = 100;
+/// A node that is cut off for this long drops its standby, which may find a better one.
+const MAX_STALENESS_MS: u64 = 10_000;
+
+/// All times are by [`steady_ms`].
+pub(crate) struct Marker {
+    pin: Pin,
+    began_ms: u64,
+    barrier_ms: u64,
+    /// The log below this address has all that was committed at this time.
+    goal: Option<(Lsn, u64)>,
+    /// The time of the last goal that was reached.
+    current_ms: Option<u64>,
+    /// The offset after the last mark, and its time.
+    marked: u64,
+    marked_ms: u64,
+    users_version: Option<u64>,
+}
+
+/// This node has all that was committed at the returned time; 0 if none is known.
+///
+/// # Errors
+/// It has been out of date for too long since `began_ms`.
+pub(super) fn fresh_at_ms(server: &Server, began_ms: u64, asks_leader: bool) -> Result<u64, End> {
+    let now_ms = steady_ms();
+    if server.is_sole_leader() {
+        return Ok(now_ms);
+    } else if asks_leader {
+        server.engine().read_barrier(None);
+    }
+    let fresh_ms = server.engine().staleness_ms().map_or(0, |it| now_ms.saturating_sub(it));
+    match now_ms - fresh_ms.max(began_ms) {
+        ..MAX_STALENESS_MS => Ok(fresh_ms),
+        _ => Err(End::Closed("this node is not up to date with a leader".into())),
+    }
+}
+
+impl Marker {
+    pub(crate) fn new(name: &str) -> Marker {
+        Marker {
+            pin: Pin::new(name),
+            began_ms: steady_ms(),
+            barrier_ms: 0,
+            goal: None,
+            current_ms: None,
+            marked: 0,
+            marked_ms: 0,
+            users_version: None,
+        }
+    }
+
+    /// Called between rounds, whenever the output gives exactly the state at `position`.
+    pub(crate) fn step(
+        &mut self,
+        out: &mut Output,
+        position: &Position,
+        progress: Milestone,
+    ) -> Result<(), End> {
+        let server = out.pipe.server()?;
+        if server.groups().routes.load().record.is_sharded() {
+            return Err(End::Closed("a sharded cluster cannot have a standby".into()));
+        }
+        self.measure(&server, progress.address)?;
+        self.pin.step(&server, out.pipe.link.acked().unwrap_or(0));
+        let users = self.changed_users(&server);
+        let sent_ms = steady_ms();
+        let is_due = progress.offset > self.marked || sent_ms >= self.marked_ms + HEARTBEAT_MS;
+        if !is_due && users.is_none() {
+            return Ok(());
+        }
+        let cursor = Signer::of(server.engine()).sign(position, false);
+        let mark = Mark {
+            cursor: &cursor,
+            age_ms: self.current_ms.map_or(u64::MAX, |it| sent_ms - it),
+            sent_ms,
+            wall_ms: wall_clock_us() / 1000,
+            warning: self.pin.warning.as_bytes(),
+        };
+        users.iter().for_each(|users| send(out, users));
+        send(out, &Message::Mark(mark));
+        self.marked = out.offset();
+        self.marked_ms = sent_ms;
+        self.pin.offer(&server, self.marked, position.address(), cursor);
+        Ok(())
+    }
+
+    /// Notes how current the log below `address` is.
+    fn measure(&mut self, server: &Server, address: Lsn) -> Result<(), End> {
+        let asks_leader = steady_ms() >= self.barrier_ms + BARRIER_INTERVAL_MS;
+        if asks_leader {
+            self.barrier_ms = steady_ms();
+        }
+        let fresh_ms = fresh_at_ms(server, self.began_ms, asks_leader)?;
+        if self.goal.is_none() && fresh_ms != 0 {
+            self.goal = Some((server.engine().durable(), fresh_ms));
+        }
+        let reached = self.goal.take_if(|(end, _)| *end <= address);
+        self.current_ms = self.current_ms.max(reached.map(|(_, at_ms)| at_ms));
+        Ok(())
+    }
+
+    /// They are read from memory, because a single server does not log its users.
+    fn changed_users(&mut self, server: &Server) -> Option<Message<'static>> {
+        let version = server.acl().version();
+        (self.users_version.replace(version) != Some(version)).then(|| {
+            let accounts = server.acl().users().into_iter().filter(|it| it.name() != DEFAULT);
+            let users = accounts.map(|it| (it.name().to_vec(), it.user().rules())).collect();
+            Message::Users { needs_login: server.needs_login(), users }
+        })
+    }
+}
