@@ -3,6 +3,7 @@
 
 const PAUSE_MS = 20;
 const connection = { host: "127.0.0.1", port: Number(process.env.SERVER_PORT) };
+if (process.env.RECONNECT_MS) connection.retryStrategy = () => Number(process.env.RECONNECT_MS);
 const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
 let stopping = false;

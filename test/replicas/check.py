@@ -11,6 +11,7 @@ from pathlib import Path
 
 from migration.servers import certificate
 from replicas.replica import Replica, count
+from replicas.standby import Standby, change_documents_and_sketches
 from support import (
     HOST,
     TIMEOUT_S,
@@ -263,16 +264,51 @@ class Run:
         replica.catch_up()
         expect("keys after the operator has agreed", replica.client()("DBSIZE"), 0)
 
-    def groups(self) -> None:
+    def before_split(self) -> tuple[Server, Server]:
+        """A cluster of one node, and a node for its second group."""
         first, second = (form_cluster([self.node()])[0] for _ in range(2))
         specs = [node.env["FERRICSTORE_CLUSTER_NODES"] for node in self.nodes]
         second.configure(cluster_nodes=",".join(specs))
-        first.launch().connect()("MSET", "a", 1, "b", 1)
-        second.launch()
-        self.replica(self.programs[0], first).catch_up()
+        return first.launch(), second
+
+    def split(self, first: Server, second: Server) -> None:
+        specs = second.launch().env["FERRICSTORE_CLUSTER_NODES"].split(",")
         wait_until("the node has started", lambda: "no cluster yet" in Path(second.log).read_text())
         split = [self.options.server, "cluster", "split", specs[1], "--slots", "8192-16383"]
         subprocess.run([*split, "--yes"], env=first.env, check=True, stdout=subprocess.DEVNULL)
+
+    def standby(self) -> None:
+        def cut_link() -> None:
+            self.write(lambda: standby.client()("FERRICSTORE.FOLLOW", "RESUME"))
+
+        def write_other_types() -> None:
+            self.write(lambda: change_documents_and_sketches(first, self.seed))
+
+        first, second = self.before_split()
+        self.nodes.remove(second)
+        self.target = "redis8"
+        write_other_types()
+        standby = Standby(tempfile.mkdtemp(dir=self.directory), first)
+        self.replicas.append(standby)
+        faults = [write_other_types, self.kill_source, self.compact_behind_replicas]
+        self.rounds(*faults, self.kill_replica, write_other_types, cut_link, self.evict)
+        expect("snapshots", standby.status()["full_syncs"], 1)
+
+        first.client()("MSET", "a", 1, "b", 1)
+        standby.catch_up()
+        self.nodes.append(second)
+        self.split(first, second)
+        first.client()("MSET", "a", 2, "b", 2)
+        client = standby.client()
+        wait_until("it stops", lambda: "is sharded" in client.info()["migration_error"])
+        client("REPLICAOF", "NO", "ONE")
+        expect("the keys from before the split", client("MGET", "a", "b"), ["1", "1"])
+
+    def groups(self) -> None:
+        first, second = self.before_split()
+        first.connect()("MSET", "a", 1, "b", 1)
+        self.replica(self.programs[0], first).catch_up()
+        self.split(first, second)
         self.replica(self.programs[-1], second)
         first.client()("MSET", "a", 2, "b", 2)
         for replica, values in zip(self.replicas, [[None, "2"], ["2", None]]):
@@ -284,6 +320,7 @@ class Run:
 def main() -> None:
     scenarios = {it.__name__: it for it in (Run.single, Run.cluster, Run.newer, Run.limits)}
     scenarios["groups"] = Run.groups
+    scenarios["standby"] = Run.standby
     parser = argparse.ArgumentParser(prog="scripts/check replicas")
     for name in ("--server", "--writer", "--replicas"):
         parser.add_argument(name, required=True)
