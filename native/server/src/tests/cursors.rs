@@ -65,8 +65,8 @@ fn cursors_over_groups_have_14_digits_with_the_default_shard_counts() {
         let mut map = Map::default();
         map.offer(&Group::of_split(1, (0..8192).collect(), 1));
         map.offer(&Group::of_split(1, (8192..16384).collect(), 2));
-        let first = ScanCursor::default().visit(&map).expect("the first group");
-        let second = first.after(0).visit(&map).expect("the second group");
+        let first = ScanCursor::default().visits(&map).remove(0);
+        let second = first.after(0).visits(&map).remove(0);
         let mut cursor = page(&mut store, "SCAN 0").0;
         while cursor != 0 {
             let packed = second.after(cursor).pack();
