@@ -55,9 +55,11 @@ def job_count(client: Client) -> int:
     """Checks that the queue has its first jobs without a gap, each in exactly one state."""
     states = [("LRANGE", "wait"), ("LRANGE", "active"), ("ZRANGE", "completed")]
     states += [("ZRANGE", "failed")]
-    lists = client.pipeline([(read, f"bull:mail:{state}", 0, -1) for read, state in states])
+    reads = [(read, f"bull:mail:{state}", 0, -1) for read, state in states]
+    # The last commands of a killed worker may still be running.
+    last, *lists = client.pipeline([("MULTI",), ("GET", "bull:mail:id"), *reads, ("EXEC",)])[-1]
     ids = sorted(int(it) for listed in lists for it in listed)
-    assert ids == list(range(1, int(client("GET", "bull:mail:id")) + 1)), ids
+    assert ids == list(range(1, int(last) + 1)), f"{len(ids)} states for {last} jobs"
     assert client("EXISTS", *(f"bull:mail:{it}" for it in ids)) == len(ids)
     return len(ids)
 
