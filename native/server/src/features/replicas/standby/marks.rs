@@ -23,7 +23,8 @@ const MAX_STALENESS_MS: u64 = 10_000;
 /// All times are by [`steady_ms`].
 pub(crate) struct Marker {
     pin: Pin,
-    began_ms: u64,
+    /// When this node was last known to be up to date, or else the start of the stream.
+    confirmed_ms: u64,
     barrier_ms: u64,
     /// The log below this address has all that was committed at this time.
     goal: Option<(Lsn, u64)>,
@@ -57,7 +58,7 @@ impl Marker {
     pub(crate) fn new(name: &str) -> Marker {
         Marker {
             pin: Pin::new(name),
-            began_ms: steady_ms(),
+            confirmed_ms: steady_ms(),
             barrier_ms: 0,
             goal: None,
             current_ms: None,
@@ -108,7 +109,8 @@ impl Marker {
         if asks_leader {
             self.barrier_ms = steady_ms();
         }
-        let fresh_ms = fresh_at_ms(server, self.began_ms, asks_leader)?;
+        let fresh_ms = fresh_at_ms(server, self.confirmed_ms, asks_leader)?;
+        self.confirmed_ms = self.confirmed_ms.max(fresh_ms);
         if self.goal.is_none() && fresh_ms != 0 {
             self.goal = Some((server.engine().durable(), fresh_ms));
         }
