@@ -106,8 +106,11 @@ impl Core {
         let part = part_len(size) as u64;
         // A part may be a little longer, and has a frame around it.
         let framed = part + part / 16;
-        let taken =
-            if framed > size { framed.next_multiple_of(size) } else { size / (size / framed) };
+        let taken = match framed > size {
+            // An image of less than one part gets only the segments that it needs.
+            true => framed.min(len + len / 16).next_multiple_of(size),
+            false => size / (size / framed),
+        };
         if len <= SMALL_IMAGE { len } else { len.div_ceil(part) * taken }
     }
 
