@@ -112,7 +112,7 @@ impl Outbound {
     /// Of a trunk: a lane that has to be opened. Each is returned once.
     pub fn next_lane(&mut self) -> Option<WantedLane> {
         let missing = self.link.lanes.wanted() & !self.requested;
-        if missing == 0 || !self.order.is_trunk() {
+        if missing == 0 || !self.order.is_trunk() || self.link.outbox.is_closed() {
             return None;
         }
         let index = missing.trailing_zeros() as usize;
