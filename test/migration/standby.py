@@ -151,7 +151,8 @@ class Regions:
         leader.kill()
         *others, follower = by_role([node for node in self.source if node is not leader])
         leader.launch().connect()
-        for node in self.source:
+        # The earlier leader may be discarding uncommitted frames, and the standby does not use it.
+        for node in [follower, *others]:
             node.connect()("FERRICSTORE.MERGE", "NOW")
         [before] = follower.client()("FERRICSTORE.CONSUMER", "LIST")
         self.link.route(ports([follower, *others]))
