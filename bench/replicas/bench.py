@@ -123,7 +123,7 @@ def measure_pushes(options: argparse.Namespace) -> None:
                 client.pipeline([("RPUSH", "list", "x" * 20), ("LPOP", "list")] * 100)
             replica.catch_up()
             sent = (int(replica.status()["offset"]) - before) / PUSHES
-            print(f"A push and a pop on a list of {length:,}: {sent:.0f} bytes", flush=True)
+            print(f"| A push and a pop on a list of {length:,} | {sent:.0f} bytes |", flush=True)
 
 
 def measure_memory(options: argparse.Namespace) -> None:
@@ -134,9 +134,9 @@ def measure_memory(options: argparse.Namespace) -> None:
         before, began = node.peak_memory_mib(), time.monotonic()
         attach()
         print(
-            f"A full sync of {options.times} times a budget of {options.budget_mib} MiB: "
+            f"| A full sync of {options.times} times a budget of {options.budget_mib} MiB | "
             f"{time.monotonic() - began:.1f} s, and a peak of {node.peak_memory_mib()} MiB "
-            f"resident ({before} MiB before)"
+            f"resident ({before} MiB before) |"
         )
 
 
@@ -152,7 +152,7 @@ def main() -> None:
     print("| paced writes/s | lag, ms: median / highest |\n|---|" + "---:|" * 6, flush=True)
     for load in LOADS:
         measure_load(options, load)
-    print()
+    print("\n| Measurement | Result |\n|---|--:|")
     measure_pushes(options)
     measure_memory(options)
 
