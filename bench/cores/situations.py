@@ -52,7 +52,7 @@ SITUATIONS = {
     "cold": [Situation("Cold GET", "cold-get", GET)],
     "cluster": [
         Situation("SET on a leader", "set-cluster", SET),
-        Situation("Forwarded SET", "set-cluster", SET, is_forwarded=True),
+        Situation("Forwarded SET", "set-forwarded", SET, is_forwarded=True),
     ],
 }
 

@@ -16,19 +16,9 @@ defmodule FerricStore.Application do
 
   @impl Application
   def start(_type, _arguments) do
-    with :ok <- Native.Library.check(), :ok <- configure_threads(), do: start_children()
-  end
-
-  @spec configure_threads() :: :ok | {:error, {:config, String.t()}}
-  defp configure_threads do
-    case Application.get_env(:ferricstore, :threads, 0) do
-      wanted when wanted in 0..1024 ->
-        _count = Native.configure_threads(wanted)
-        :ok
-
-      other ->
-        {:error, {:config, "threads: must be an integer from 0 to 1024, got: #{inspect(other)}"}}
-    end
+    with :ok <- Native.Library.check(),
+         :ok <- FerricStore.Store.Options.configure_threads(),
+         do: start_children()
   end
 
   defp start_children do

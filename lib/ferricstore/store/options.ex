@@ -108,12 +108,26 @@ defmodule FerricStore.Store.Options do
     end
 
     with :ok <- Native.Library.check(),
+         :ok <- configure_threads(),
          {:ok, engine} <- engine_options(engine, own),
          :ok <- check_agreement(options, engine.parameters, own),
          :ok <- check_directory(own) do
       {secrets, engine} = Map.split(engine, @secrets)
       parts = %{engine: engine, secrets: Resident.conceal(secrets), cache: cache(own)}
       {:ok, own |> Map.drop([:data_dir, :standalone]) |> Map.merge(parts)}
+    end
+  end
+
+  @doc "Applies `:threads`. Each store does, because the application may not have been started."
+  @spec configure_threads() :: :ok | {:error, {:config, String.t()}}
+  def configure_threads do
+    case Application.get_env(:ferricstore, :threads, 0) do
+      wanted when wanted in 0..1024 ->
+        _count = Native.configure_threads(wanted)
+        :ok
+
+      other ->
+        {:error, {:config, "threads: must be an integer from 0 to 1024, got: #{inspect(other)}"}}
     end
   end
 

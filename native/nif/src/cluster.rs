@@ -349,7 +349,8 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
                 moves: Default::default(),
                 founding: Mutex::default(),
                 segment_size: options.segment_size,
-                shards: crate::store::shards(options.shards),
+                // If the store gets fewer, it only rebuilds an index that is nearly empty.
+                shards: crate::store::shards(options.shards, 1, 0),
                 node,
                 server,
                 links,

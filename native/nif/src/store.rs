@@ -295,7 +295,7 @@ fn settings(options: OpenOptions) -> Result<(Options, ServerOptions), Refusal> {
     let mut engine = Options::new(&options.data_dir, disk(options.io)?);
     let cloud = options.cloud_tier.map(|tier| tier.open(&engine.io, &engine.dir, &s3)).transpose();
     engine.cloud = cloud.map_err(|why| (atoms::config(), why))?.map(|tier| tier as _);
-    engine.shards = shards(options.shards);
+    engine.shards = shards(options.shards, options.databases, options.max_memory);
     engine.durability = durability;
     // As many as the process has been configured for.
     engine.threads = 0;
@@ -340,8 +340,9 @@ fn disk(wanted: Atom) -> Result<Arc<dyn Io>, Refusal> {
 }
 
 /// 0 selects the number that suits the threads.
-pub(crate) fn shards(wanted: u16) -> u16 {
-    ferric_server::machine::shards::shard_count(wanted)
+pub(crate) fn shards(wanted: u16, databases: u16, max_memory: u64) -> u16 {
+    use ferric_server::machine::{shards, threads};
+    if wanted > 0 { wanted } else { shards::for_store(threads::count(), databases, max_memory) }
 }
 
 fn refusal(error: OpenError) -> Refusal {

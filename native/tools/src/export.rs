@@ -17,6 +17,7 @@ use ferric_server::export::{
     Error, Flavor, OutputFile, Request, Summary, Target, export_directory,
 };
 use ferric_server::groups::describe;
+use ferric_server::machine::{shards, threads};
 use ferric_sharding::{GroupId, SlotSet};
 use lexopt::{Parser, ValueExt};
 
@@ -179,7 +180,7 @@ fn export(options: &Options) -> Result<Summary, Error> {
             Part::Directory(dir) => {
                 let mut engine = EngineOptions::new(store_dir(&PosixIo, &dir), Arc::new(PosixIo));
                 // A server's default. With another number, the index is rebuilt from the hints.
-                engine.shards = ferric_server::machine::shards::shard_count(0);
+                engine.shards = shards::default_shards(threads::for_setting(0));
                 export_directory(engine, request, Box::new(sink.clone()))?
             }
         };

@@ -163,7 +163,7 @@ const STORAGE: &[Setting] = &[
         .doc("Number of databases. A store that has used more may not open with fewer.")
         .config("databases", Immutable),
     setting("shard-count", integer(0, 1024), "0")
-        .doc("Number of shards, each with its own lock. 0 follows the threads: 2 shards for 2 threads, 8 for 4, 32 for 8, and 128 for 12 or more. A start with another number takes longer, because it rebuilds the index."),
+        .doc("Number of shards, each with its own lock. 0 follows the threads: 2 shards for 2 threads, 8 for 4, 32 for 8, and 128 for 12 or more. With over 64 databases or a `max-memory` below 512mb there are fewer, down to one per thread. A start with another number takes longer, because it rebuilds the index."),
     setting("io", Choice(&["auto", "uring", "posix"]), "auto")
         .doc("I/O back end. `auto` uses io_uring where the kernel allows it, and a plain system call where that is faster. `uring` uses it for all writes of the log."),
     setting("compression", Choice(&["none", "lz4", "zstd"]), "lz4")

@@ -77,7 +77,7 @@ impl Engine {
         let Recovered { core, files, committer, start, report, free_queue, lock, .. } = recovered;
         let (identity, log_end) = (recovered.identity, recovered.log_end);
         if let Some(note) = &report.note {
-            ::log::error!("{note}; the index was recovered without it");
+            ::log::log!(report.level(), "{note}; the index was recovered without it");
         }
         let history = History::open(&files, options, &core);
         let history = history.map_err(OpenError::io("update", &options.dir.join(TIMELINE_FILE)))?;

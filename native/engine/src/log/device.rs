@@ -5,6 +5,9 @@
 //! freely until they meet a limit on operations or on bytes per second. From then on they queue, so
 //! a latency above the lowest recent one means that the volume is saturated.
 
+use std::sync::OnceLock;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use ferric_runtime::sync::Mutex;
@@ -41,7 +44,23 @@ const BALANCED_OPERATION_BYTES: u64 = 32 << 10;
 
 /// The measurements of one store's disk.
 #[derive(Default)]
-pub(crate) struct Device(Mutex<State>);
+pub(crate) struct Device(Mutex<State>, ColdReads);
+
+/// Statistics that every cold read changes, and that are therefore outside the lock.
+#[derive(Default)]
+struct ColdReads {
+    first_at: OnceLock<Instant>,
+    /// The time of the last one, counted from the first.
+    last_ns: AtomicU64,
+    /// Their number in the current window.
+    count: AtomicU64,
+}
+
+impl ColdReads {
+    fn last_at(&self) -> Option<Instant> {
+        Some(*self.first_at.get()? + Duration::from_nanos(self.last_ns.load(Relaxed)))
+    }
+}
 
 #[derive(Default)]
 struct State {
@@ -50,7 +69,6 @@ struct State {
     slow_score: u32,
     average: Duration,
     written_at: Option<Instant>,
-    read_at: Option<Instant>,
     /// When the current window began, its traffic, and that of the one before.
     window_began: Option<Instant>,
     current: Traffic,
@@ -92,9 +110,10 @@ impl State {
         latency > self.lowest + (self.lowest / 2).max(SLOW_WRITE)
     }
 
-    fn roll_window(&mut self, now: Instant) {
+    fn roll_window(&mut self, now: Instant, reads: &ColdReads) {
         let age = now.saturating_duration_since(*self.window_began.get_or_insert(now));
         if age >= WINDOW {
+            self.current.operations += reads.count.swap(0, Relaxed);
             let ended = std::mem::take(&mut self.current);
             self.previous = if age < 2 * WINDOW { ended } else { Traffic::default() };
             self.window_began = Some(now);
@@ -126,7 +145,7 @@ impl Device {
         let sample = took.min(4 * state.average + SLOW_WRITE);
         state.average = state.average - state.average / AVERAGE_DIVISOR + sample / AVERAGE_DIVISOR;
         state.written_at = Some(now);
-        state.roll_window(now);
+        state.roll_window(now, &self.1);
         state.current.writes += 1;
         state.current.log_bytes += bytes;
         state.current.waited += took;
@@ -134,9 +153,11 @@ impl Device {
 
     /// Notes that a client waits for a read from the disk.
     pub(crate) fn note_cold_read(&self) {
-        let mut state = self.0.lock();
-        state.read_at = Some(time::now());
-        state.current.operations += 1;
+        let ColdReads { first_at, last_ns, count } = &self.1;
+        let now = time::now();
+        let since_first = now.saturating_duration_since(*first_at.get_or_init(|| now));
+        last_ns.store(since_first.as_nanos() as u64, Relaxed);
+        count.fetch_add(1, Relaxed);
     }
 
     /// How many frames may be in flight, and how long a write takes now.
@@ -144,7 +165,7 @@ impl Device {
         let state = self.0.lock();
         let depth = match state.is_slow() {
             false => 1,
-            true if !is_active(state.read_at) => MAX_DEPTH,
+            true if !is_active(self.1.last_at()) => MAX_DEPTH,
             true if state.is_queueing(state.average) => 1,
             true => MAX_DEPTH - 1,
         };
@@ -185,7 +206,7 @@ impl Device {
     /// What has limited commits in the last second.
     pub(crate) fn report(&self) -> DeviceReport {
         let state = &mut *self.0.lock();
-        state.roll_window(time::now());
+        state.roll_window(time::now(), &self.1);
         let Traffic { writes, log_bytes, waited, operations, bytes } = state.previous;
         let average = waited.checked_div(writes).unwrap_or_default();
         let limit = if waited < WINDOW / 2 {

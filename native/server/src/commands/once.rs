@@ -92,7 +92,7 @@ fn transact(
     if ctx.access.needs_more_shards() {
         return Err(Fault::Rerun(Rerun::Contended));
     }
-    Ok(ctx.access.commit()?)
+    crate::execution::nested::commit(ctx)
 }
 
 /// Replies from the record, or runs the command and writes one, in the open transaction.

@@ -117,6 +117,16 @@ pub(crate) fn nested(
     Ok(())
 }
 
+/// Commits the open transaction. If it has messages, its shards stay locked until the executor has
+/// sent them, so that they arrive in the order of the writes.
+#[inline]
+pub(crate) fn commit(ctx: &mut Context<'_, '_>) -> Outcome {
+    if !ctx.events.is_empty() || ctx.caller.server.config().events().are_any() {
+        ctx.access.keep_until_reported();
+    }
+    Ok(ctx.access.commit().inspect_err(|_| ctx.access.keep_locked(false))?)
+}
+
 /// Replies with an error instead of running a command.
 pub(crate) fn refuse(ctx: &mut Context<'_, '_>, entry: &CommandEntry, text: &[u8]) {
     ctx.caller.server.stats().rejected(entry.index);

@@ -34,6 +34,31 @@ impl Server {
         self.limit_tracking();
     }
 
+    /// [`Server::track`] for a command in a forwarded script. The client's own node has registered
+    /// only the `declared` keys.
+    #[cold]
+    pub(crate) fn track_on_entry_node(
+        &self,
+        client: u64,
+        (entry, args): (&CommandEntry, Args<'_>),
+        declared: Args<'_>,
+    ) {
+        /// With more declared keys, registering one again costs less than searching for it.
+        const MAX_COMPARED_KEYS: usize = 64;
+        if !entry.has(Flag::Readonly) {
+            return;
+        }
+        for key in keys_of(entry, args).unwrap_or_default() {
+            let key = args[key.position];
+            if !declared.iter().take(MAX_COMPARED_KEYS).any(|it| *it == key)
+                && let Some(own) = self.node.mesh.track(self.node_name(), client, key)
+            {
+                self.tracking().register(own, key);
+                self.limit_tracking();
+            }
+        }
+    }
+
     /// Registers all keys of a script.
     pub(crate) fn register_all(&self, client: &Client, keys: Args<'_>, transaction: &Events<'_>) {
         if client.tracking().registers() {

@@ -7,7 +7,7 @@ use ferric_config::{Environment, Settings, Value};
 use ferric_engine::io::PosixIo;
 use ferric_engine::{OpenError, Options, ReadOnlyStore};
 
-use crate::base::machine::shards::shard_count;
+use crate::base::machine::shards;
 use crate::base::options::ServerOptions;
 use crate::node::catalog;
 use crate::node::file_copies::{recover, stored_catalog};
@@ -138,7 +138,7 @@ impl Drop for OpenStore {
 /// `None` if `dir` has no store. It gets no cloud tier, which could claim its prefix.
 fn open_read_only(settings: &Settings, dir: &Path) -> Result<Option<OpenStore>, OpenError> {
     let mut options = Options::new(dir, Arc::new(PosixIo));
-    options.shards = shard_count(settings.get("shard-count").integer().unwrap_or_default());
+    options.shards = shards::for_settings(settings);
     options.max_memory = STORE_MEMORY_BYTES;
     let options = for_values(options, settings.get("databases").integer().unwrap_or_default());
     has_store(dir).then(|| ReadOnlyStore::open(options).map(OpenStore)).transpose()

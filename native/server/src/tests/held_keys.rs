@@ -102,3 +102,26 @@ fn only_the_held_key_of_a_shard_outlasts_its_expiry() {
         assert_eq!(engine.stats().expired, 2);
     });
 }
+
+#[test]
+fn a_transaction_starts_again_if_a_key_has_expired_before_its_first_use() {
+    for is_swept in [false, true] {
+        sim::run(1, || {
+            let mut store = open(SimIo::new());
+            store.write("SET a 1 PX 10");
+            let engine = store.server.engine().clone();
+            let mut access = holding(&engine, &[]);
+            thread::sleep(2 * STEP);
+            if is_swept {
+                thread::sleep(Duration::from_secs(20));
+                engine.sweep_now();
+            } else {
+                assert_eq!(store.say("DEL a"), "0");
+            }
+            assert!(can_use(&mut access, b"b"), "it is in another shard");
+            assert!(!can_use(&mut access, b"a"));
+            assert!(access.roll_back());
+            assert!(can_use(&mut holding(&engine, &[]), b"a"));
+        });
+    }
+}

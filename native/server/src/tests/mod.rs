@@ -3,8 +3,10 @@
 mod cache_databases;
 mod commands;
 mod cursors;
-mod global_locks;
+pub(crate) mod global_locks;
 mod held_keys;
+mod many_shards;
+mod message_order;
 mod older_store;
 mod queues;
 mod redis_versions;

@@ -5,6 +5,7 @@ use loom::thread;
 
 use crate::explore;
 use crate::forward::fence::{FenceWaiter, Fences};
+use crate::forward::mark_changes::MarkChanges;
 
 /// A lane that finds a fence missing is woken when it arrives, also after an earlier one.
 pub fn a_waiting_lane_is_woken() {
@@ -59,6 +60,37 @@ pub fn a_fence_covers_what_was_queued_before_it() {
         let taken = *shared.1.lock().expect("no panic");
         for (lane, is_taken) in lanes.into_iter().zip(taken) {
             assert!(lane.join().expect("no panic") > fence || is_taken);
+        }
+    });
+}
+
+/// Two lanes send output while a message is published. The next output of each carries its mark,
+/// whichever of them has noted that.
+pub fn every_lane_sends_the_mark_of_a_published_message() {
+    /// With the number of published messages, and the number that the marks have.
+    type Shared = (MarkChanges, Mutex<u64>, Mutex<u64>);
+    fn send((changes, published, marks): &Shared, (mut seen, mut sent): (u64, u64)) -> (u64, u64) {
+        if changes.are_new(&mut seen) {
+            let mut marks = marks.lock().expect("no panic");
+            if changes.take_published() {
+                *marks = *published.lock().expect("no panic");
+            }
+            sent = *marks;
+        }
+        (seen, sent)
+    }
+    explore(3, || {
+        let shared = Arc::new(Shared::default());
+        // An earlier change lets the lanes take the flag before the count has moved.
+        shared.0.note();
+        let lanes = [(); 2].map(|()| {
+            let shared = Arc::clone(&shared);
+            thread::spawn(move || send(&shared, (0, 0)))
+        });
+        *shared.1.lock().expect("no panic") += 1;
+        shared.0.note_published();
+        for lane in lanes {
+            assert_eq!(send(&shared, lane.join().expect("no panic")).1, 1);
         }
     });
 }

@@ -4,3 +4,5 @@ use crate::base::sync as atomic;
 
 #[path = "../../../server/src/state/forward/fence.rs"]
 pub(crate) mod fence;
+#[path = "../../../server/src/state/forward/mark_changes.rs"]
+pub(crate) mod mark_changes;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use ferric_config::{Node, Settings};
 use ferric_server::config::startup::Effective;
-use ferric_server::machine::shards::default_shards;
+use ferric_server::machine::shards::{default_shards, for_settings};
 
 use super::finding::Finding;
 
@@ -14,8 +14,7 @@ use super::finding::Finding;
 const SLOW_ROUND_TRIP: Duration = Duration::from_millis(5);
 
 pub(super) fn examine(settings: &Settings, effective: Effective, cores: usize) -> Vec<Finding> {
-    let shards = settings.get("shard-count").integer().filter(|count| *count > 0);
-    let shards = shards.unwrap_or(default_shards(cores));
+    let shards = for_settings(settings);
     let durability = settings.get("durability").text().unwrap_or_default();
     let mut findings = vec![
         Finding::new("shards", shards.to_string()).advise_if(

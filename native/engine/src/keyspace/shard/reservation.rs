@@ -12,7 +12,7 @@
 //! busy shard always has some, so they keep the background work only from those keys.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 use ferric_runtime::sync::{Condvar, Mutex};
@@ -47,6 +47,8 @@ pub(crate) struct Reservation {
     held: AtomicBool,
     parts: Mutex<Parts>,
     ended: Condvar,
+    /// The latest expiry of a key that has been removed. Used only under the shard's lock.
+    last_expiry_ms: AtomicU64,
 }
 
 #[derive(Default)]
@@ -86,6 +88,15 @@ impl Parts {
 }
 
 impl Reservation {
+    /// Notes the removal of an expired key, which an open transaction may have yet to hold.
+    pub(crate) fn note_expiry(&self, at_ms: u64) {
+        self.last_expiry_ms.store(at_ms.max(self.last_expiry_ms()), Ordering::Relaxed);
+    }
+
+    pub(crate) fn last_expiry_ms(&self) -> u64 {
+        self.last_expiry_ms.load(Ordering::Relaxed)
+    }
+
     /// Ends [`Shard::hold_key`].
     pub(crate) fn release_key(&self, hash: u32) {
         self.shrink(|parts| parts.held_keys.retain(|held| *held != hash));

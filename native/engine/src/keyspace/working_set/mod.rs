@@ -9,6 +9,9 @@
 //! and the fetches of commands [wait in turn](turns) when it is used up. A thread that blocks for
 //! its fetch does not wait for a turn, because it may have reserved shards that the others need.
 //! There are few such threads, and each keeps the data of one step.
+//!
+//! While nobody waits, a command's first fetch needs no turn if it is small. That spares a cold GET
+//! the lock of the turns. Nobody waits for such a fetch either, so its end has to wake no one.
 
 mod pins;
 #[cfg(test)]
@@ -32,6 +35,9 @@ const LIMIT_DIVISOR: u64 = 4;
 const MIN_LIMIT_BYTES: u64 = 1 << 20;
 /// One fetch reads ahead at most the free part of that divided by this, to leave some for others.
 const AHEAD_DIVISOR: u64 = 2;
+/// Fetches without a turn take at most the limit divided by this, and each at most this many bytes.
+const SMALL_DIVISOR: u64 = 8;
+const MAX_SMALL_BYTES: u64 = 16 << 10;
 /// A command that restarts this often for nothing but what it has already fetched is a bug. A few
 /// such restarts happen when a read fails for a passing reason.
 const MAX_FUTILE_RESTARTS: u32 = 16;
@@ -107,6 +113,10 @@ struct Progress {
     futile_restarts: u32,
     needed_bytes: u64,
     excess: Option<Box<Excess>>,
+    /// Its part of [`WorkingSets::small_bytes`].
+    small_bytes: u64,
+    /// It has an account in [`Turns`].
+    has_account: bool,
 }
 
 /// What a command has asked for beyond [`SMALL_WORK_BYTES`].
@@ -146,8 +156,9 @@ impl std::fmt::Debug for Holder {
 impl Holder {
     /// Adds items whose fetch starts now. Returns the waiter for that fetch.
     pub(crate) fn add_at_once(self: Arc<Self>, wanted: &[Wanted], waiter: Waiter) -> Waiter {
-        let charge = self.pin(wanted);
-        self.sets.change(|turns| turns.add_unqueued(self.number, charge));
+        if let Some(charge) = self.pin(wanted) {
+            self.sets.change(|turns| turns.add_unqueued(self.number, charge));
+        }
         self.until_fetched(waiter)
     }
 
@@ -158,7 +169,8 @@ impl Holder {
         waiter: Waiter,
         fetch: impl FnOnce(Waiter) + Send + 'static,
     ) {
-        let (charge, sets, number) = (self.pin(wanted), Arc::clone(&self.sets), self.number);
+        let Some(charge) = self.pin(wanted) else { return fetch(self.until_fetched(waiter)) };
+        let (sets, number) = (Arc::clone(&self.sets), self.number);
         let waiter = self.until_fetched(waiter);
         sets.change(|turns| turns.enqueue(number, charge, Box::new(move || fetch(waiter))));
         if sets.free_bytes.load(Ordering::Relaxed) == 0 && sets.turns.lock().is_waiting(number) {
@@ -175,7 +187,8 @@ impl Holder {
         })
     }
 
-    fn pin(&self, wanted: &[Wanted]) -> Charge {
+    /// Returns what has to be added to the set's account, unless the fetch counts as small.
+    fn pin(&self, wanted: &[Wanted]) -> Option<Charge> {
         let (mut progress, mut charge) = (self.progress.lock(), Charge::default());
         let known = progress.needed.len();
         for &Wanted { item, bytes, is_ahead } in wanted {
@@ -197,18 +210,33 @@ impl Holder {
         progress.fetches_in_flight += 1;
         progress.futile_restarts = progress.futile_restarts.saturating_add(is_futile.into());
         let has_stalled = is_futile && progress.futile_restarts == MAX_FUTILE_RESTARTS;
+        let is_small = known == 0
+            && !progress.has_account
+            && charge.ahead.is_empty()
+            && self.sets.try_add_small(charge.needed_bytes);
+        if is_small {
+            progress.small_bytes += charge.needed_bytes;
+        } else {
+            progress.has_account = true;
+        }
         drop(progress);
         if has_stalled {
             self.sets.report_stall(wanted[0].item);
         }
-        charge
+        (!is_small).then_some(charge)
     }
 }
 
 impl Drop for Holder {
     fn drop(&mut self) {
         let (sets, number) = (&self.sets, self.number);
-        self.progress.lock().needed.drain().for_each(|item| sets.pins.remove(item.key));
+        let Progress { needed, small_bytes, has_account, .. } =
+            std::mem::take(&mut *self.progress.lock());
+        needed.into_iter().for_each(|item| sets.pins.remove(item.key));
+        sets.small_bytes.fetch_sub(small_bytes, Ordering::Relaxed);
+        if !has_account {
+            return;
+        }
         sets.change(|turns| turns.remove(number).into_iter().for_each(|it| sets.pins.remove(it)));
     }
 }
@@ -222,6 +250,8 @@ pub(crate) struct WorkingSets {
     limit: AtomicU64,
     /// A copy of [`Turns::free_bytes`].
     free_bytes: AtomicU64,
+    /// The bytes that were fetched without a turn.
+    small_bytes: AtomicU64,
     next_number: AtomicU64,
     /// Fetches that had to wait for their turn.
     pub waits: AtomicU64,
@@ -242,6 +272,7 @@ impl WorkingSets {
             turns: Mutex::default(),
             limit: limit_for(capacity).into(),
             free_bytes: limit_for(capacity).into(),
+            small_bytes: AtomicU64::new(0),
             next_number: AtomicU64::new(0),
             waits: AtomicU64::new(0),
             stalls: AtomicU64::new(0),
@@ -250,12 +281,21 @@ impl WorkingSets {
 
     /// The bytes that a fetch may read ahead now.
     pub(crate) fn read_ahead_bytes(&self) -> u64 {
-        self.free_bytes.load(Ordering::Relaxed) / AHEAD_DIVISOR
+        let small = self.small_bytes.load(Ordering::Relaxed);
+        self.free_bytes.load(Ordering::Relaxed).saturating_sub(small) / AHEAD_DIVISOR
+    }
+
+    fn try_add_small(&self, bytes: u64) -> bool {
+        let share = self.limit.load(Ordering::Relaxed) / SMALL_DIVISOR;
+        let max = share.min(self.free_bytes.load(Ordering::Relaxed));
+        let add = |total: u64| Some(total + bytes).filter(|total| *total <= max);
+        bytes <= MAX_SMALL_BYTES
+            && self.small_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
     }
 
     /// About the memory of all working sets.
     pub(crate) fn bytes(&self) -> u64 {
-        self.turns.lock().held_bytes()
+        self.turns.lock().held_bytes() + self.small_bytes.load(Ordering::Relaxed)
     }
 
     /// To be called in each round of the budget.
@@ -277,7 +317,7 @@ impl WorkingSets {
         let mut turns = self.turns.lock();
         change(&mut turns);
         let limit = self.limit.load(Ordering::Relaxed);
-        let admitted = turns.admit(limit);
+        let admitted = turns.admit(limit.saturating_sub(self.small_bytes.load(Ordering::Relaxed)));
         self.free_bytes.store(turns.free_bytes(limit), Ordering::Relaxed);
         drop(turns);
         admitted.into_iter().for_each(|start| start());

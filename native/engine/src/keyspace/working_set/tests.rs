@@ -98,3 +98,14 @@ fn a_command_that_keeps_fetching_the_same_record_is_counted_once() {
     (0..100).for_each(|_| scene.request(&mut set, &[wanted(1, 1, false)], true));
     assert_eq!(scene.sets.stalls.load(Ordering::Relaxed), 1);
 }
+
+#[test]
+fn small_fetches_without_a_turn_count_toward_the_limit() {
+    let scene = Scene::new();
+    let fitting = (LIMIT / MAX_SMALL_BYTES) as u32;
+    let sets: Vec<_> = (0..=fitting).map(|hash| scene.command(hash, MAX_SMALL_BYTES)).collect();
+    assert_eq!(scene.sets.small_bytes.load(Ordering::Relaxed), LIMIT / SMALL_DIVISOR);
+    assert_eq!((scene.started().len(), scene.sets.bytes()), (fitting as usize, LIMIT));
+    drop(sets);
+    assert_eq!((scene.started().last(), scene.sets.bytes()), (Some(&fitting), 0));
+}

@@ -17,6 +17,9 @@ use crate::log::Files;
 use crate::maintenance::checkpoint::{FIRST_VERSION, Footer, SectionReader, read_footer};
 use crate::store::options::Options;
 
+/// The one reason for an unusable checkpoint that is no fault.
+pub(super) const OTHER_SHARDS: &str = "it was taken with";
+
 /// Why a store is read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
@@ -76,7 +79,7 @@ pub(crate) fn load(
         Purpose::ValidateRebuild => true,
     };
     if has_other_shards {
-        return Err(unusable(format!("it was taken with {} shards", footer.sections.len())));
+        return Err(unusable(format!("{OTHER_SHARDS} {} shards", footer.sections.len())));
     }
     let known = KnownSegments::of(inventory, files.shift);
     let slots = footer.sections.iter().fold(0, |sum, it| it.slots.saturating_add(sum));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::chain::Chain;
 use super::inventory::{Inventory, SegmentFile};
-use super::load::{Loaded, Purpose, Source, Unusable, load};
+use super::load::{Loaded, OTHER_SHARDS, Purpose, Source, Unusable, load};
 use super::older_stores::{self, CheckpointRange};
 use super::replay::{self, Context};
 use super::state::State;
@@ -80,6 +80,14 @@ fn list_segments(inventory: &Inventory, manifest: &Manifest) -> Segments {
         }
     }
     segments
+}
+
+impl Report {
+    /// The level at which the note is logged.
+    pub(crate) fn level(&self) -> ::log::Level {
+        let is_fault = self.note.as_ref().is_some_and(|note| !note.contains(OTHER_SHARDS));
+        if is_fault { ::log::Level::Error } else { ::log::Level::Info }
+    }
 }
 
 /// The recovered index, and where the log ends.

@@ -114,6 +114,7 @@ pub(crate) fn sweep_table(
             }
         }
         view.note_deletion(slot.hash(), tombstone.unwrap_or_else(|| *mark));
+        view.reservation.note_expiry(latest_ms.min(now_ms.saturating_sub(1)));
         removed.add(*slot);
         let changed = chain.map_or(slot.address(), |chain| chain.changed);
         core.leave(live, &mut space.chains, *slot, &guard);

@@ -6,6 +6,7 @@
 //!
 //! - **No deadlock.** The declared keys are taken together, while nothing is held. The wait for any
 //!   other key is short. After it, the transaction runs again with all shards locked.
+//! - **One point in time.** It also runs again if a key may have expired before its first use.
 //! - **No starvation.** New transactions give way to the
 //!   [queue](crate::keyspace::shard::KeyQueue) of threads that have been waiting.
 //!
@@ -15,7 +16,7 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::locks::{LockedShards, ascending};
+use super::locks::{Keeping, LockedShards, ascending};
 use super::transaction::Transaction;
 use super::{Access, Hint};
 use crate::format::error::Contended;
@@ -155,15 +156,30 @@ impl<'e> Access<'e> {
             self.lock_timeout = lock_timeout;
             shards = locked?;
         }
+        self.check_nothing_expired(&shards)?;
         self.held_keys().add(&new, &mut shards);
         Ok(shards)
+    }
+
+    /// Fails if these shards have lost a key that is still live at the transaction's time.
+    fn check_nothing_expired(&mut self, shards: &LockedShards<'e>) -> Result<(), Contended> {
+        let mut times = shards.iter().map(|(_, shard)| shard.view.reservation.last_expiry_ms());
+        // A time in the future is from before the clock was set back.
+        if times.any(|at_ms| at_ms >= self.now_ms && at_ms <= self.core.time.now_ms()) {
+            return Err(self.open_transaction().note_conflict());
+        }
+        Ok(())
     }
 
     /// Locks the shards that the commit writes to.
     #[inline(never)]
     pub(super) fn lock_for_commit(&mut self) -> Result<(), Contended> {
         let core = self.core;
-        let numbers = self.open_transaction().changed_shards(core);
+        let mut numbers = self.open_transaction().changed_shards(core);
+        if self.keeps == Keeping::UntilReported {
+            // A message may also tell what was only read.
+            numbers = ascending(numbers.into_iter().chain(shards_of(&self.held_keys().keys)));
+        }
         let shards = self.lock_or_restart(&numbers, Scope::NO_KEYS)?;
         self.open_transaction().take_back(shards);
         Ok(())
@@ -172,6 +188,7 @@ impl<'e> Access<'e> {
     /// Exchanges the held keys for the locks of these shards, which must include theirs.
     fn keep_shards(&mut self, numbers: &[u16]) -> Result<&mut Transaction<'e>, Contended> {
         let shards = self.lock_or_restart(numbers, Scope::NO_KEYS)?;
+        self.check_nothing_expired(&shards)?;
         let transaction = self.open_transaction();
         transaction.exchange_keys_for(shards);
         Ok(transaction)

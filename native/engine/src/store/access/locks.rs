@@ -77,12 +77,26 @@ impl LockUsage {
     }
 }
 
+/// What becomes of a command's locks when it ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Keeping {
+    Nothing,
+    /// See [`Access::keep_locked`].
+    ForNext,
+    /// See [`Access::keep_until_reported`].
+    UntilReported,
+}
+
 /// The lock that a command has kept for the next one.
 #[derive(Default)]
 pub(super) enum KeptLock<'e> {
     #[default]
     Nothing,
     Exclusive(LockedShards<'e>),
+    /// Never reused, because keys of these shards may be reserved.
+    Unreported {
+        _shards: LockedShards<'e>,
+    },
     /// A read lock on the shard with this number.
     Shared(u16, RwLockReadGuard<'e, Shard>),
 }
@@ -188,15 +202,22 @@ impl<'e> Access<'e> {
     /// caller has to release it by passing `false`.
     #[inline]
     pub fn keep_locked(&mut self, keep: bool) {
-        self.keeps = keep;
+        self.keeps = if keep { Keeping::ForNext } else { Keeping::Nothing };
         self.continue_locked();
+    }
+
+    /// Leaves the last exclusive locks of this command or commit in place, so that the caller can
+    /// announce its changes before the next writer can. Release them as after
+    /// [`Access::keep_locked`].
+    pub fn keep_until_reported(&mut self) {
+        self.keeps = Keeping::UntilReported;
     }
 
     /// [`Access::keep_locked`] with the same choice as for the previous command.
     #[inline]
     pub fn continue_locked(&mut self) {
         self.run += 1;
-        if !self.keeps || self.run > MAX_LOCK_REUSES {
+        if self.keeps != Keeping::ForNext || self.run > MAX_LOCK_REUSES {
             self.release_kept();
             self.run = 0;
         }
@@ -273,7 +294,9 @@ impl<'e> Access<'e> {
             let shard = self.wait_for(number)?;
             if !shard.has_reserved(scope) {
                 // A kept lock is reused without a check, perhaps for a key that is reserved.
-                self.keeps &= !shard.is_reserved();
+                if self.keeps == Keeping::ForNext && shard.is_reserved() {
+                    self.keeps = Keeping::Nothing;
+                }
                 shards.push((number, shard));
                 continue;
             }
@@ -299,19 +322,26 @@ impl<'e> Access<'e> {
         Ok(shards)
     }
 
-    /// Returns locks to the transaction, keeps one for the next command if `keep` says so, or else
-    /// releases them.
+    /// Returns locks to the transaction, keeps them as `keep` says, or else releases them.
     #[inline]
-    pub(super) fn return_locks(&mut self, shards: &mut LockedShards<'e>, keep: bool) {
+    pub(super) fn return_locks(&mut self, shards: &mut LockedShards<'e>, keep: Keeping) {
         if shards.is_empty() {
             // Already returned.
         } else if let Some(transaction) = &mut self.transaction {
             transaction.end_command(std::mem::take(shards), self.now_s);
-        } else if keep && shards.len() == 1 {
+        } else if keep == Keeping::ForNext && shards.len() == 1 {
             self.kept = KeptLock::Exclusive(std::mem::take(shards));
+        } else if keep == Keeping::UntilReported {
+            self.keep_unreported(shards);
         } else {
             shards.clear();
         }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn keep_unreported(&mut self, shards: &mut LockedShards<'e>) {
+        self.kept = KeptLock::Unreported { _shards: std::mem::take(shards) };
     }
 
     /// Whether the shard is locked exclusively between commands: by the transaction, or left so by
@@ -353,7 +383,7 @@ impl<'e> Access<'e> {
 
     pub(super) fn release_held(&mut self, held: ShardReadGuard<'e>) {
         if let ShardReadGuard::Borrowed(mut shards, _) = held {
-            self.return_locks(&mut shards, false);
+            self.return_locks(&mut shards, Keeping::Nothing);
         }
     }
 
@@ -472,7 +502,7 @@ pub(super) fn ascending(numbers: impl Iterator<Item = u16>) -> SmallVec<[u16; 8]
 impl Locked<'_, '_> {
     /// Releases the locks. No key can be read or written through this afterwards.
     pub fn release(&mut self) {
-        self.access.return_locks(&mut self.shards, false);
+        self.access.return_locks(&mut self.shards, Keeping::Nothing);
     }
 }
 

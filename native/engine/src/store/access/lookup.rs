@@ -233,6 +233,7 @@ impl<'e> Locked<'_, 'e> {
         self.access.depend_on_position(position);
         self.access.wrote |= position != 0;
         self.remove(key, found.place, found.slot);
+        self.shard(key).view.reservation.note_expiry(end.at_ms);
         core.count_expired(end);
         self.access.note_expired(key, end);
     }

@@ -52,7 +52,7 @@ mod write_back;
 use durable_keys::DurableKeys;
 pub use follower::FollowerRead;
 pub use held_keys::MAX_HELD_KEYS;
-use locks::{KeptLock, LockedKeys};
+use locks::{Keeping, KeptLock, LockedKeys};
 pub use locks::{LockUsage, Locked};
 pub(crate) use log_order::LogOrderEntry;
 pub use pages::Keep;
@@ -153,7 +153,7 @@ pub struct Access<'e> {
     transaction: Option<Box<Transaction<'e>>>,
     /// Whether a command leaves its shard locked for the next one, and the shard that is locked
     /// now.
-    keeps: bool,
+    keeps: Keeping,
     kept: KeptLock<'e>,
     locked_keys: LockedKeys,
     /// Commands since a kept lock was last released to let other threads in.
@@ -199,7 +199,7 @@ impl<'e> Access<'e> {
             fetched: WorkingSet::default(),
             blocking: false,
             transaction: None,
-            keeps: false,
+            keeps: Keeping::Nothing,
             kept: KeptLock::Nothing,
             locked_keys: LockedKeys::default(),
             run: 0,

@@ -264,7 +264,7 @@ impl<'e> Locked<'_, 'e> {
         let has_whole_shards = self.shards.iter().all(|(_, it)| it.has_reserved(Scope::NO_KEYS));
         let numbers: SmallVec<[u16; 8]> = self.shards.drain(..).map(|(number, _)| number).collect();
         let (core, result) = (self.access.core, act(self.access));
-        self.access.keeps = false;
+        self.access.keeps = super::Keeping::Nothing;
         if has_whole_shards {
             let lock =
                 |&number: &u16| (number, core.keyspace.shards()[usize::from(number)].write());

@@ -7,7 +7,7 @@
 //! or to turn a value into an object.
 
 use super::find::{Found, Location};
-use super::locks::KeptLock;
+use super::locks::{Keeping, KeptLock};
 use super::object::Need;
 use super::{Access, Entry, Key, ValueInfo};
 use crate::format::address::is_in_log;
@@ -137,7 +137,7 @@ impl Access<'_> {
         self.depend_on(changed);
         let entry = Entry { meta, value, object, idle_seconds: slot.idle_s(now_s) };
         let result = use_entry(Some(entry));
-        if self.keeps {
+        if self.keeps == Keeping::ForNext {
             self.kept = KeptLock::Shared(key.shard, shard);
         }
         Ok(SharedRead::Done(result))

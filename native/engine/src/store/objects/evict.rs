@@ -33,6 +33,8 @@ const CHAINS_PER_LOCK: usize = 1 << 10;
 /// The last object of each table is not evicted for this many seconds after its use. Otherwise an
 /// object that exceeds the limit would be loaded again for each command.
 const SPARED_S: u32 = 2;
+/// What those of all shards may take together in a key space, even if the budget has no room.
+const MAX_SPARED_BYTES: u64 = 4 * SMALL_WORK_BYTES;
 
 /// The fate of a chain whose object is evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -277,9 +279,9 @@ impl Core {
         // Beside the kept objects, one more in each table could exceed the budget by far.
         let objects = self.collections.objects();
         let left = objects.capacity().saturating_sub(objects.kept());
-        let share = left / self.keyspace.shards().len() as u64;
-        let is_affordable =
-            objects.kept() == 0 || chain.heap() as u64 <= share.max(SMALL_WORK_BYTES);
+        let shards = self.keyspace.shards().len() as u64;
+        let share = (left / shards).max(SMALL_WORK_BYTES.min(MAX_SPARED_BYTES / shards));
+        let is_affordable = objects.kept() == 0 || chain.heap() as u64 <= share;
         is_last && is_affordable && now_s.saturating_sub(chain.used_s()) < SPARED_S
     }
 }

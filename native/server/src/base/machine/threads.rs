@@ -22,10 +22,15 @@ static INLINE_SCRIPT_BYTES: AtomicUsize = AtomicUsize::new(MAX_INLINE_SCRIPT_BYT
 /// number. 0 follows the CPU and memory limits.
 pub fn configure(wanted: usize) -> usize {
     let memory = available_here();
-    let threads = if wanted > 0 { wanted } else { within(memory, thread::processors()) };
+    let threads = for_setting(wanted);
     thread::set_parallelism(threads);
     INLINE_SCRIPT_BYTES.store(inline_script_share(memory, threads), Relaxed);
     threads
+}
+
+/// The number that [`configure`] would choose.
+pub fn for_setting(wanted: usize) -> usize {
+    if wanted > 0 { wanted } else { within_memory(thread::processors()) }
 }
 
 /// The configured number.

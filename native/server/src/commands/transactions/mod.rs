@@ -162,7 +162,7 @@ fn run(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
     if ctx.access.needs_more_shards() {
         return Err(Fault::Rerun(Rerun::Paused));
     }
-    Ok(ctx.access.commit()?)
+    crate::execution::nested::commit(ctx)
 }
 
 /// Counts the watched keys as used, so that they cannot change during a long command.

@@ -73,6 +73,9 @@ impl<'c> Batch<'c> {
         // snapshots of what they read.
         if !(entry.command.long || self.is_large && entry.has(Flag::DenyOom)) {
             self.access.keep_locked(entry.is_quick && args.len() <= MAX_QUICK_ARGS);
+            if self.server.config().events().are_any() {
+                self.keep_for_events(entry);
+            }
             (outcome, control) = self.invoke(entry, args, false, run.as_deref_mut());
         }
         if let Some(run) = run {
@@ -119,12 +122,12 @@ impl<'c> Batch<'c> {
             }
             self.sample(entry, args);
             if self.server.node.observation.monitors.any() {
-                self.access.keep_locked(false);
+                self.unlock_unless_reporting();
                 self.show(entry, args);
             }
             self.session.command_done();
             if self.audited {
-                self.access.keep_locked(false);
+                self.unlock_unless_reporting();
                 self.server.audit().ran(entry, args, self.session.client());
             }
             if tracks {
@@ -135,7 +138,6 @@ impl<'c> Batch<'c> {
             || !self.events.is_empty()
             || self.server.node.blocked.len() > 0
         {
-            self.access.keep_locked(false);
             self.propagate_changes(Some(self.session.id()));
         }
         ran

@@ -334,8 +334,9 @@ impl Batch<'_> {
     }
 
     /// Registers a tracking client under the keys that the leader may read for it.
-    fn register_reads(&self, entry: &'static CommandEntry, args: Args<'_>) {
+    fn register_reads(&mut self, entry: &'static CommandEntry, args: Args<'_>) {
         let (entry, args) = table::wrapped(entry, args).unwrap_or((entry, args));
+        self.session.forward.tracks_scripts |= entry.is(Trait::RunsScript);
         if entry.has(Flag::Readonly) || entry.is(Trait::RunsScript) {
             for key in keys_of(entry, args).unwrap_or_default() {
                 self.server.tracking().register(self.session.id(), args[key.position]);

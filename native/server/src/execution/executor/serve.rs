@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use ferric_commands::table::{CommandEntry, Flag, Trait};
 use ferric_engine::{Change, Changed, ReadError};
 use ferric_resp::Encoder;
 use ferric_values::Kind;
@@ -29,6 +30,24 @@ enum Served {
 }
 
 impl Batch<'_> {
+    /// Has a short write keep its locks until its events are sent, which orders those of each key.
+    #[cold]
+    pub(super) fn keep_for_events(&mut self, entry: &CommandEntry) {
+        // Other commands may go on to wait for a shard by other means than the batch's access.
+        let is_data_command =
+            entry.command.handler.is_some() || entry.has(Flag::Blocking) && !entry.is(Trait::Wraps);
+        if is_data_command && entry.has(Flag::Write) && !entry.command.keys.is_empty() {
+            self.access.keep_until_reported();
+        }
+    }
+
+    #[cold]
+    pub(super) fn unlock_unless_reporting(&mut self) {
+        if self.events.is_empty() && !self.access.has_changed() {
+            self.access.keep_locked(false);
+        }
+    }
+
     /// Publishes the changes made by `client`, if any, and serves the clients blocked on the
     /// changed keys, in arrival order per key.
     #[cold]
@@ -40,8 +59,8 @@ impl Batch<'_> {
         }
     }
 
-    /// Sends keyspace events and invalidations. Returns the changed keys that the observer asked
-    /// for.
+    /// Sends keyspace events and invalidations. Then releases the command's locks, and returns the
+    /// changed keys that the observer asked for.
     fn notify(&mut self, client: Option<u64>) -> Ready {
         let changed = self.access.take_changed();
         // Sending takes global locks, and every command comes here while any client is blocked.
@@ -51,6 +70,7 @@ impl Batch<'_> {
         {
             self.send_messages(client, &changed);
         }
+        self.access.keep_locked(false);
         changed.into_iter().map(|changed| (changed.space, changed.key)).collect()
     }
 
@@ -64,6 +84,7 @@ impl Batch<'_> {
                 self.server.pubsub().publish_after(post, hold, limit, || sending.now_ms);
             }
         });
+        self.access.keep_locked(false);
         let known = self.events.take_known();
         let read = changed.iter().filter(|changed| changed.change != Change::Tended);
         let written = read.map(|Changed { key, change, .. }| Written {
@@ -156,6 +177,9 @@ impl Batch<'_> {
             return Ok(reply.into_inner());
         }
         let noted = self.events.len();
+        if !self.long && self.server.config().events().are_any() {
+            self.keep_for_events(entry);
+        }
         let env = ExecutionEnv {
             access: &mut self.access,
             reply: &mut reply,
@@ -168,6 +192,7 @@ impl Batch<'_> {
         };
         let mut invocation = Invocation { server: self.server, session: &mut session, entry };
         if let Err(fault) = nested(&mut env.of(&mut invocation), entry, &args) {
+            self.access.keep_locked(false);
             self.events.truncate(noted);
             return Err(fault);
         }

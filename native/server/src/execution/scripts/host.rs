@@ -165,6 +165,9 @@ impl Host for Commands<'_, '_, '_> {
                 server.register_all(session.client(), self.keys, events);
             }
             self.is_registered = entry.has(Flag::Readonly);
+        } else if session.forward.tracks_scripts && session.forward.is_remote && !self.is_redis_7_0
+        {
+            server.track_on_entry_node(session.id(), (entry, args), self.keys);
         }
         self.reply.clear();
         self.reply.set_protocol(protocol);

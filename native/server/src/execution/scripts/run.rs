@@ -8,7 +8,7 @@ use ferric_lua::{End, Failure, Run, Stop};
 use ferric_runtime::time;
 
 use super::host::Commands;
-use crate::execution::{cold, memory};
+use crate::execution::{cold, memory, nested};
 use crate::node::context::{Context, Fault, Outcome, Rerun};
 use crate::state::refusal;
 use crate::state::scripts::limits::{LONG_LIMITS, SCHEDULER_LIMITS, client_thread_limits};
@@ -71,12 +71,13 @@ pub(crate) fn run(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Outcome {
                 if !too_narrow || is_last {
                     return Err(fault);
                 }
-                locking = if is_declared {
-                    Locking::choose(ctx, call, true)
-                } else {
-                    Locking::Everything
-                };
                 hints.wide.fetch_or(!is_temporary, Relaxed);
+                if !is_declared {
+                    // In a new batch, because keys may have expired since this one read the clock.
+                    ctx.caller.session.running.needs_all_shards = true;
+                    return Err(Fault::Rerun(Rerun::Paused));
+                }
+                locking = Locking::choose(ctx, call, true);
             }
         }
     }
@@ -96,6 +97,9 @@ impl Locking {
     /// The cheapest that leaves most keys to others. `is_wide` if the script uses undeclared shards.
     #[inline]
     fn choose(ctx: &Context<'_, '_>, call: &Call<'_>, is_wide: bool) -> Locking {
+        if ctx.caller.session.running.needs_all_shards {
+            return Locking::Everything;
+        }
         let mut shards = Shards::of(ctx.shards);
         if !is_wide {
             shards.add_all(call.keys.iter().copied());
@@ -128,7 +132,7 @@ fn finish(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault> 
     if ctx.access.needs_more_shards() {
         return Err(Fault::Rerun(Rerun::Contended));
     }
-    ctx.access.commit()?;
+    nested::commit(ctx)?;
     Ok(outcome)
 }
 

@@ -22,6 +22,7 @@ use std::io::Write;
 use ferric_engine::{OpenError, Options, ReadOnlyStore};
 
 use crate::base::clock::wall_clock_us;
+use crate::base::machine::{shards, threads};
 use crate::state::export::MAX_READING_BYTES;
 use crate::state::export::summary::{Error, Summary};
 use walk::Source;
@@ -70,6 +71,7 @@ pub fn export_directory(
     let mut opened = open(&options, DATABASE_COUNTS[0]);
     for databases in &DATABASE_COUNTS[1..] {
         if matches!(opened, Err(OpenError::Config(_))) {
+            options.shards = shards::for_store(threads::for_setting(0), *databases, 0);
             opened = open(&options, *databases);
         }
     }

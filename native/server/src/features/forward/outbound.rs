@@ -333,6 +333,10 @@ impl Outbound {
                     server.tracking().invalidate_here(&written.collect::<Vec<_>>(), sending());
                 }
             }
+            Message::Track { stream, key } => {
+                server.tracking().register(stream, key);
+                server.limit_tracking();
+            }
             Message::InvalidateAll {} => server.tracking().invalidate_all_here(sending()),
             Message::Overflow {} => {
                 log::warn!(

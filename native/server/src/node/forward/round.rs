@@ -170,6 +170,8 @@ pub(crate) struct Forward {
     pub(super) stream: Option<Stream>,
     /// Idle streams to the leaders of other groups.
     pub(super) parked: Vec<Stream>,
+    /// The client tracks the keys that this round's scripts read. Set on both nodes.
+    pub(crate) tracks_scripts: bool,
     /// The index of the event loop that serves the client.
     pub(super) event_loop: usize,
     /// The lane that the client has last used on each link. Its next stream begins there, so that it
@@ -253,6 +255,7 @@ impl Session {
 
     /// Begins a round on the stream, for the command that is being dispatched.
     pub(crate) fn begin_round(&mut self, purpose: Purpose, entry: &CommandEntry) {
+        self.forward.tracks_scripts = false;
         let tracking = self.client().tracking();
         let (is_chosen, is_tracked) = (tracking.is_chosen(), tracking.registers());
         let round = &mut self.forward.round;

@@ -227,6 +227,7 @@ impl Session {
             epoch: Added(epoch),
             is_per_group: Added(self.is_per_group()),
             leaves_lane: Added(stream.may_move),
+            tracks_scripts: Added(self.forward.tracks_scripts),
         });
         if !is_sent {
             stream.slot.put(Stage::Declined, |update| update.extra = commands.to_vec());

@@ -68,6 +68,8 @@ pub(crate) struct Running {
     pub(crate) deadline_ms: Option<u64>,
     /// When that wait began, which determines its queue position; otherwise 0.
     pub(crate) since_us: u64,
+    /// The script could not finish by holding keys.
+    pub(crate) needs_all_shards: bool,
     /// The command has waited for a write limit before its admission.
     pub(crate) was_delayed: bool,
     /// Set by a command that needs the transport to act.

@@ -12,6 +12,7 @@ use ferric_runtime::sync::{Mutex, RwLock};
 use ferric_values::pattern;
 
 use super::inbox::{Delivery, Inbox};
+use super::mark_changes::MarkChanges;
 use super::marks::{Mark, Marks, Origin};
 use super::outbox::Outbox;
 use super::wire::Message;
@@ -69,10 +70,7 @@ pub(crate) struct Mesh {
     inbox: Inbox,
     /// Locked before `peers` and the inbox.
     marks: Mutex<Marks>,
-    /// This node has published since it last noted its own marks.
-    has_published: AtomicBool,
-    /// Incremented after either has changed, so that links take the lock only then.
-    mark_changes: AtomicU64,
+    mark_changes: MarkChanges,
 }
 
 /// How far a connection's peer knows this node's marks.
@@ -231,16 +229,11 @@ impl Mesh {
             let receivers = peer.receivers(post);
             if receivers > 0 {
                 peer.outbox.publish(post, hold);
-                self.note_published();
+                self.mark_changes.note_published();
             }
             total += receivers as usize;
         }
         total
-    }
-
-    fn note_published(&self) {
-        self.has_published.store(true, Ordering::Release);
-        self.mark_changes.fetch_add(1, Ordering::Release);
     }
 
     pub(crate) fn inbox(&self) -> &Inbox {
@@ -252,7 +245,7 @@ impl Mesh {
         let position = hold.map(|hold| hold.position);
         let is_held = self.inbox.hold_own(Delivery { post, is_foreign: false, position });
         if is_held {
-            self.note_published();
+            self.mark_changes.note_published();
         }
         is_held
     }
@@ -270,7 +263,7 @@ impl Mesh {
     /// Keeps a mark that came with replies, to send it ahead of later commands.
     pub(crate) fn keep_mark(&self, mark: Mark<'_>, origin: Origin) {
         self.marks.lock().note(mark, origin);
-        self.mark_changes.fetch_add(1, Ordering::Release);
+        self.mark_changes.note();
     }
 
     /// Puts the wanted marks ahead of a link's output, if they are newer than those `sent`.
@@ -280,12 +273,11 @@ impl Mesh {
         (output, sent): (&mut Vec<u8>, &mut SentMarks),
         is_wanted: impl Fn(Origin) -> bool,
     ) {
-        let changes = self.mark_changes.load(Ordering::Acquire);
-        if std::mem::replace(&mut sent.changes, changes) == changes {
+        if !self.mark_changes.are_new(&mut sent.changes) {
             return;
         }
         let mut marks = self.marks.lock();
-        if self.has_published.swap(false, Ordering::AcqRel) {
+        if self.mark_changes.take_published() {
             let mut note = |name: &str, (link, count)| {
                 marks.note(Mark { receiver: name.as_bytes(), link, count }, Origin::Own);
             };
@@ -309,6 +301,19 @@ impl Mesh {
 
     pub(crate) fn show(&self, line: &[u8]) {
         self.each_with(Interest::Monitor, |peer| peer.outbox.notify(Message::Monitor { line }));
+    }
+
+    /// Has the node of a forwarded client register it under a key. If that is this node, returns
+    /// the client's own ID instead, because its invalidations do not pass through the link.
+    pub(crate) fn track(&self, own_name: &str, client: u64, key: &[u8]) -> Option<u64> {
+        let peers = self.peers.read();
+        let peer = peers.iter().find(|peer| peer.link == client >> STREAM_BITS)?;
+        let stream = client - client_id(peer.link, 0);
+        if peer.name == own_name {
+            return Some(stream);
+        }
+        peer.outbox.notify_after(Message::Track { stream, key }, None);
+        None
     }
 
     pub(crate) fn invalidate(&self, written: &[Written<'_>], hold: Option<Hold<'_>>) {

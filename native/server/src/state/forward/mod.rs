@@ -2,12 +2,13 @@
 
 pub(crate) mod fence;
 pub(crate) mod inbox;
+mod mark_changes;
 pub(crate) mod marks;
 pub(crate) mod mesh;
 pub(crate) mod outbox;
 pub(crate) mod wire;
 
-// The model checker gives `fence` its own atomics under this name.
+// The model checker gives `fence` and `mark_changes` its own atomics under this name.
 use std::sync::{Arc, atomic};
 
 /// Asks for a call of `Endpoint::poll`. It is called while locks are held, so it must not wait.

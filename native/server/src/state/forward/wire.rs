@@ -165,11 +165,11 @@ messages! {
     /// Begins a round. A transaction comes without its MULTI. With `takes_streams`, a `Reply` may
     /// end inside a reply. A command for a whole group runs only in the group's `epoch`, and
     /// `is_per_group` says that the client means only this group. With `leaves_lane`, the stream's
-    /// next round may come on any lane.
+    /// next round may come on any lane. `tracks_scripts` asks for `Track`.
     4 Run {
         stream: u64, is_transaction: bool, is_login: bool, watch: RemoteWatch, timeout_ms: u64,
         since_us: u64, commands: &'a [u8], takes_streams: Added, epoch: Added<u64>,
-        is_per_group: Added, leaves_lane: Added
+        is_per_group: Added, leaves_lane: Added, tracks_scripts: Added
     }
     /// The client has taken its replies.
     5 Resume { stream: u64 }
@@ -234,6 +234,8 @@ messages! {
     45 Lanes { token: u64, count: u64, width: u64 }
     /// Accepts a further lane, and serves as its heartbeat.
     46 Joined {}
+    /// A client's script reads an undeclared key. It precedes each later `Invalidate` of that key.
+    47 Track { stream: u64, key: &'a [u8] }
 }
 
 /// Received bytes that do not make a whole frame yet, or wait for a fence.

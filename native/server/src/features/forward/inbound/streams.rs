@@ -216,6 +216,7 @@ impl Inbound {
             epoch,
             is_per_group,
             leaves_lane,
+            tracks_scripts,
         } = message
         else {
             return Err(LinkError::Malformed);
@@ -234,6 +235,7 @@ impl Inbound {
             session.unwatch();
         }
         session.forward.watch = watch;
+        session.forward.tracks_scripts = tracks_scripts.0;
         if is_transaction {
             session.set_multi(Some(Multi::default()));
         }

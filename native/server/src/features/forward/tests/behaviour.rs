@@ -271,6 +271,17 @@ fn the_reply_to_a_blocked_read_is_invalidated() {
 }
 
 #[test]
+fn an_undeclared_key_that_a_script_reads_is_tracked_on_a_follower() {
+    for (mode, expected) in [("ON", "[invalidate [k]]"), ("ON OPTIN", "(waiting)")] {
+        let (mut world, [mut writer, mut reader]) = start([0, 1]);
+        reader.run(&mut world, &format!("HELLO 3; CLIENT TRACKING {mode}"));
+        assert_eq!(reader.run(&mut world, "EVAL_RO return(redis.call('EXISTS','k')) 0"), "0");
+        assert_eq!(writer.run(&mut world, "SET k 1"), "OK");
+        assert_eq!(reader.receive(&mut world, 1), expected);
+    }
+}
+
+#[test]
 fn a_read_within_once_is_tracked_on_a_follower() {
     let (mut world, [mut writer, mut reader]) = start([0, 1]);
     reader.run(&mut world, "HELLO 3");

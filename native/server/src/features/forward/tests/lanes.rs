@@ -17,7 +17,7 @@ fn move_to(world: &mut World, client: &mut Client, event_loop: usize) {
 }
 
 /// Clients of node 1, on its lanes 1 and up.
-fn on_lanes<const N: usize>() -> (World, [Client; N]) {
+pub(super) fn on_lanes<const N: usize>() -> (World, [Client; N]) {
     let mut world = World::new();
     let clients = std::array::from_fn(|number| {
         let mut client = Client::socket(&world, 1);
@@ -91,6 +91,22 @@ fn a_reply_follows_the_messages_and_invalidations_that_precede_it() {
         listener.step(&world);
         assert_eq!(listener.take().as_deref(), Some(message));
     }
+}
+
+#[test]
+fn an_invalidation_on_the_trunk_does_not_overtake_the_value_on_a_lane() {
+    let (mut world, [mut reader, mut writer]) = on_lanes();
+    reader.run(&mut world, "SET k 1; HELLO 3; CLIENT TRACKING ON; GET other");
+    reader.send("GET k");
+    reader.step(&world);
+    let lane = first_lane(&mut world);
+    lane.poll(0, 0);
+    lane.deliver(1, usize::MAX, 0);
+    lane.is_stalled = true;
+    assert_eq!(writer.run(&mut world, "INCR k"), "2");
+    assert_eq!(reader.receive(&mut world, 1), "(waiting)");
+    first_lane(&mut world).is_stalled = false;
+    assert_eq!(reader.receive(&mut world, 2), "1; [invalidate [k]]");
 }
 
 #[test]

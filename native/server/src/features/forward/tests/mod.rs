@@ -2,6 +2,7 @@
 
 mod behaviour;
 mod client;
+mod global_locks;
 mod groups;
 mod lanes;
 mod messages;

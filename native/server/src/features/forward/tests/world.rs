@@ -71,9 +71,9 @@ impl Gate for Lease {
 /// The number of lanes that a link may have.
 pub(super) const LANES: usize = 4;
 
-pub(super) trait AnyEndpoint: Endpoint + Any {}
+pub(super) trait AnyEndpoint: Endpoint + Any + Send {}
 
-impl<E: Endpoint + Any> AnyEndpoint for E {}
+impl<E: Endpoint + Any + Send> AnyEndpoint for E {}
 
 /// One end of a connection, and the bytes on their way to it.
 type End = (Option<Box<dyn AnyEndpoint>>, VecDeque<u8>);
