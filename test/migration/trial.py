@@ -34,10 +34,12 @@ def longest_pause(report: str, begin: float, end: float) -> float:
 
 def run(cleanup: ExitStack, options: argparse.Namespace, program: str, directory: str) -> None:
     redis = Source(directory, program, ["--propagation-error-behavior", "panic"])
-    node = Node(directory, options.server, "256mb", serve_replicas="on")
+    node = Node(directory, options.server, "256mb")
     launch(cleanup, [redis, node])
     old = redis.client()
     new = node.client()
+    new("CONFIG", "SET", "serve-replicas", "yes")
+    new("CONFIG", "REWRITE")
     address = Balancer([redis.port])
     bullmq = start_bullmq(cleanup, f"{directory}/bullmq", address.port)
     await_jobs(redis, options.jobs)

@@ -252,6 +252,17 @@ class Run:
         replica.process.send_signal(signal.SIGCONT)
         replica.catch_up()
 
+        node.process.send_signal(signal.SIGSTOP)
+        subprocess.run(["cp", "-a", node.directory, f"{self.directory}/older"], check=True)
+        node.process.send_signal(signal.SIGCONT)
+        self.fill(1)
+        replica.catch_up()
+        node.kill()
+        shutil.rmtree(node.directory)
+        os.rename(f"{self.directory}/older", node.directory)
+        node.launch().connect()
+        self.expect_stop(replica, "older copy")
+
         node.kill()
         shutil.rmtree(node.directory)
         # A refusal in between must not make the replica forget whose data it has.
@@ -314,6 +325,7 @@ class Run:
         for replica, values in zip(self.replicas, [[None, "2"], ["2", None]]):
             replica.catch_up()
             expect("a group's keys", replica.client()("MGET", "a", "b"), values)
+            expect("what INFO says of them", replica.status()["keys"], "group")
         expect("the log names the move", "slots are moving" in Path(first.log).read_text(), True)
 
 

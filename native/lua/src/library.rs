@@ -34,6 +34,20 @@ impl Interpreter {
         source: &[u8],
         allowance: &Allowance,
     ) -> Result<Vec<Registered>, Vec<u8>> {
+        self.run_library(source, allowance, true)
+    }
+
+    /// Whether a library loads without the names that Valkey has added, such as `server`.
+    pub fn loads_in_redis(&self, source: &[u8], allowance: &Allowance) -> bool {
+        self.run_library(source, allowance, false).is_ok()
+    }
+
+    fn run_library(
+        &self,
+        source: &[u8],
+        allowance: &Allowance,
+        has_valkey_names: bool,
+    ) -> Result<Vec<Registered>, Vec<u8>> {
         let stack = self.begin(allowance);
         stack.get_element(ffi::LUA_REGISTRYINDEX, state::LOAD);
         let loaded = if !state::compile(stack, source, CHUNK_NAME) {
@@ -41,7 +55,8 @@ impl Interpreter {
         } else {
             self.state.set_environment(state::LIBRARIES);
             stack.runtime.memory.allow(Some(allowance.memory));
-            let is_done = self.state.call(1);
+            stack.push_boolean(has_valkey_names);
+            let is_done = self.state.call(2);
             if is_done { Ok(self.registered(stack)) } else { Err(reason(failure(stack))) }
         };
         self.end();

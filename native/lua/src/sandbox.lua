@@ -133,20 +133,26 @@ local function register(...)
   registered[#registered + 1] = entry
 end
 
-local loading_redis = {register_function = register, log = redis.log}
-for _, name in next, {
+local REDIS_NAMES = {
   'LOG_DEBUG', 'LOG_VERBOSE', 'LOG_NOTICE', 'LOG_WARNING', 'REDIS_VERSION', 'REDIS_VERSION_NUM',
-  'SERVER_NAME', 'VALKEY_VERSION', 'VALKEY_VERSION_NUM',
-} do
-  loading_redis[name] = redis[name]
+}
+
+-- The globals of a library that is being loaded, with these further fields in `redis`.
+local function loading_globals(names)
+  local api = {register_function = register, log = redis.log}
+  for _, name in next, REDIS_NAMES do api[name] = redis[name] end
+  for _, name in next, names do api[name] = redis[name] end
+  setmetatable(api, getmetatable(globals))
+  return setmetatable({redis = protect(api)}, getmetatable(globals))
 end
-setmetatable(loading_redis, getmetatable(globals))
-local loading_globals = setmetatable({redis = protect(loading_redis)}, getmetatable(globals))
-loading_globals.server = loading_globals.redis
+
+local of_redis = loading_globals({})
+local of_valkey = loading_globals({'SERVER_NAME', 'VALKEY_VERSION', 'VALKEY_VERSION_NUM'})
+of_valkey.server = of_valkey.redis
 
 -- Runs a library and returns what it has registered.
-local function load_library(library)
-  registered, of_library.__index = {}, loading_globals
+local function load_library(library, has_valkey_names)
+  registered, of_library.__index = {}, has_valkey_names and of_valkey or of_redis
   library()
   return registered
 end

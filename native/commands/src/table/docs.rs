@@ -230,6 +230,7 @@ const SYNOPSES: &[(&str, &str)] = &[
     ),
     ("ferricstore.consumer|del", "name:string"),
     ("ferricstore.consumer|get", "name:string"),
+    ("ferricstore.consumer|replica", "replicationid:string offset:integer"),
     ("ferricstore.consumer|set", "name:string cursor:string"),
     ("ferricstore.damaged", "[COUNT~count:integer]"),
     ("ferricstore.export", "target:string [MODULES] [SKIP] [KEYSONLY] [FILE~path:string]"),

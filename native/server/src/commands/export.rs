@@ -17,7 +17,7 @@ use crate::features::export::send;
 use crate::features::export::transfer::Destination;
 use crate::features::export::{Flavor, Request, Target};
 use crate::features::replicaof::status::migration_status;
-use crate::features::replicas;
+use crate::features::replicas::{self, Begin};
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::server::Server;
 use crate::node::session::Session;
@@ -25,6 +25,7 @@ use crate::node::standby;
 use crate::state::clients::Transport;
 use crate::state::export::queue::{Event, Transfer};
 use crate::state::export::{ExportState, Framing, Stream, put_summary};
+use crate::state::replicas::Plan;
 
 pub(crate) const HANDLERS: Handlers =
     &[("ferricstore.export", export), ("psync", sync), ("replconf", replconf), ("sync", sync)];
@@ -72,6 +73,7 @@ fn replconf(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             b"version" => {
                 let major = value.split(|byte| *byte == b'.').next().and_then(parse_i64);
                 state.introduction.flavor = (major >= Some(9)).then_some(Flavor::Valkey);
+                state.introduction.is_valkey = true;
             }
             b"ip-address" => {}
             b"ack" | b"getack" => return Err(NO_REPLICAS),
@@ -144,19 +146,21 @@ fn serve_replica(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     // A standby sends its cursor as the ID, and never gets a snapshot in answer to that.
     let cursor = Some(id).filter(|_| plan.standby.is_some() && id != b"?");
     replicas::admit(server, &plan, if cursor.is_some() { b"" } else { id }).map_err(refused)?;
-    let at = match cursor {
-        Some(it) => Some((replicas::standby::position_of(server, it)?, offset.or(Err(SYNTAX))?)),
-        None => None,
+    let begin = match cursor {
+        Some(it) => Begin::At(replicas::standby::position_of(server, it)?, offset.or(Err(SYNTAX))?),
+        None => Begin::Snapshot { id: id.into(), offset: offset.unwrap_or(0), export: export_for },
     };
     if offset.is_ok_and(|offset| replicas::resume(server, session, &plan, (id, offset))) {
         ctx.reply.simple("CONTINUE");
         return Ok(());
     }
+    replicas::start(server, session, plan, begin).map_err(refused)
+}
+
+fn export_for(server: &Server, plan: &Plan) -> Result<Transfer, String> {
     let request = Request { target: plan.target, ..Request::SNAPSHOT };
-    let destination =
-        Destination::Replica { databases: plan.databases, is_standby: plan.standby.is_some() };
-    let export = || Transfer::start(server, request, destination).map_err(|it| it.to_string());
-    replicas::start(server, session, plan, at, export).map_err(refused)
+    let destination = Destination::Replica(plan.clone());
+    Transfer::start(server, request, destination).map_err(|it| it.to_string())
 }
 
 fn require_connection(session: &Session) -> Outcome {

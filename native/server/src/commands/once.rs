@@ -12,8 +12,10 @@ use crate::execution::nested::nested;
 use crate::execution::once::attempt;
 use crate::execution::once::call::{self, Call, Subject};
 use crate::execution::once::{Attempt, prepare_reply};
+use crate::features::replicaof::migration_status;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::once::count;
+use crate::node::server::permit::READ_ONLY;
 use crate::state::acl::CallOrigin;
 use crate::state::transactions::{Queued, Shards};
 
@@ -126,6 +128,10 @@ fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `FERRICSTORE.ONCE FLUSH`. It is not atomic; if it is run again, it deletes what is left.
 fn flush(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+    // A standby's records are its source's.
+    if migration_status(ctx.caller.server).is_some_and(|it| it.position.is_standby) {
+        return Err(Fault::error(READ_ONLY));
+    }
     let (space, mut cursor) = (ctx.caller.server.engine().reserved_space(), 0);
     loop {
         let mut names = BTreeSet::new();

@@ -105,7 +105,9 @@ fn resume(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             if is_option(option, "SKIP") {
                 source.skip(options.next().ok_or(SYNTAX)?.to_vec());
             } else if is_option(option, "RESYNC") {
-                position.consent = Consent::Anything;
+                // Unless a standby has stopped, its operator cannot know what store will answer.
+                let is_blind = position.is_standby && position.link != Link::Stopped;
+                position.consent = if is_blind { Consent::Similar } else { Consent::Anything };
                 position.may_copy = true;
                 // A standby can still be promoted until the snapshot arrives.
                 if position.data == Data::Copy && !position.is_standby {

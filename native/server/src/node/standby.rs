@@ -11,14 +11,49 @@
 
 use std::collections::BTreeMap;
 
+use ferric_commands::table::lookup;
+use ferric_engine::ReadError;
 use ferric_fields::{Reader, Writer};
 
+use crate::node::context::Fault;
 use crate::node::once;
-use crate::state::acl::tokens;
+use crate::node::server::Server;
+use crate::state::acl::{DatabaseScope, tokens};
 use crate::state::search::definitions;
 
 /// The name of the REPLCONF option and of the auxiliary field.
 pub(crate) const OPTION: &str = "ferricstore-standby";
+/// The start of the names of standbys among the change feed's consumers.
+pub(crate) const CONSUMER_PREFIX: &str = "standby:";
+/// The reserved key with the users that were last copied, as a [`Message::Users`].
+pub(crate) const USERS_KEY: &[u8] = b"source/users";
+
+/// Whether some keys cannot be read without a login. A `default` user without a password may still
+/// be allowed little more than a health check.
+pub(crate) fn is_protected(server: &Server) -> bool {
+    let user = server.acl().default().user();
+    let get = lookup(b"get").expect("one of our commands");
+    let scope = DatabaseScope { selected: 0, count: server.databases() };
+    server.needs_login()
+        || user.has_database_rules()
+        || !user.reads_all_keys(get, &[b"GET", b"key"], scope)
+}
+
+/// Without a readable record, every user that differs counts as the standby's own, and is reported.
+pub(crate) fn copied_users(server: &Server) -> Result<Users, Fault> {
+    server.with_access(|access| {
+        let key = access.reserved_key(USERS_KEY);
+        let mut locked = access.acquire(&key)?;
+        let image = match locked.get(&key) {
+            Err(ReadError::Damaged) => None,
+            entry => entry?.map(|it| it.image()),
+        };
+        Ok(match image.as_deref().and_then(Message::decode) {
+            Some(Message::Users { users, .. }) => users,
+            _ => Users::new(),
+        })
+    })
+}
 
 /// Whether a standby has a copy of this reserved key. The others describe one store.
 pub(crate) fn is_copied(key: &[u8]) -> bool {
@@ -94,6 +129,8 @@ pub(crate) enum Message<'a> {
     Users {
         needs_login: bool,
         users: Users,
+        /// Those that the source has copied when it was a standby, perhaps of the receiver.
+        inherited: Users,
     },
 }
 
@@ -112,9 +149,11 @@ impl<'a> Message<'a> {
             Message::Delta { key, kind, expiry_ms, delta } => {
                 out.number(b'd').bytes(key).number(kind).number(expiry_ms).bytes(delta);
             }
-            Message::Users { needs_login, ref users } => {
+            Message::Users { needs_login, ref users, ref inherited } => {
                 out.number(b'u').number(needs_login);
-                users.iter().for_each(|(name, rules)| _ = out.bytes(name).bytes(rules));
+                for users in [users, inherited] {
+                    out.list(&Vec::from_iter(users), |out, it| _ = out.bytes(it.0).bytes(it.1));
+                }
             }
         }
         out.finish()
@@ -144,11 +183,11 @@ impl<'a> Message<'a> {
             },
             b'u' => {
                 let needs_login = input.flag()?;
-                let mut users = Users::new();
-                while !input.0.is_empty() {
-                    users.insert(input.bytes()?.into(), input.bytes()?.into());
-                }
-                Message::Users { needs_login, users }
+                let mut read = || {
+                    let list = input.list(|it| Some((it.bytes()?.to_vec(), it.bytes()?.to_vec())));
+                    list.map(Users::from_iter)
+                };
+                Message::Users { needs_login, users: read()?, inherited: read()? }
             }
             _ => return None,
         })

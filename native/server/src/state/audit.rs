@@ -13,7 +13,7 @@ use ferric_runtime::sync::Mutex;
 
 use crate::base::clock::wall_clock_us;
 use crate::base::redaction::secrets;
-use crate::state::clients::Client;
+use crate::state::clients::{Client, Transport};
 
 /// Maximum number of queued events. Further ones are only counted, so that a client cannot fill a
 /// disk with them.
@@ -78,7 +78,12 @@ impl Audit {
     #[cold]
     pub(crate) fn ran(&self, entry: &CommandEntry, args: Args<'_>, client: &Client) {
         let (entry, args) = ferric_commands::table::wrapped(entry, args).unwrap_or((entry, args));
-        if entry.is(Trait::Wipes) || entry.has(Flag::Admin) {
+        // The server runs this itself, several times a second.
+        let is_own = || {
+            client.peer.transport == Transport::Embedded
+                && entry.full_name == "ferricstore.consumer|replica"
+        };
+        if entry.is(Trait::Wipes) || entry.has(Flag::Admin) && !is_own() {
             let user = client.account.load();
             self.note(format!("ran {}", shown(entry, args)), user.name(), client);
         }

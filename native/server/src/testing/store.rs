@@ -3,8 +3,8 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::mpsc;
 
-use ferric_engine::Options;
 use ferric_engine::io::sim::SimIo;
+use ferric_engine::{Engine, Options};
 use ferric_resp::Value;
 use ferric_test_support::Receive;
 
@@ -129,11 +129,12 @@ impl Store {
     }
 
     pub(crate) fn compact(&self) {
-        let engine = self.server.engine();
-        // A checkpoint seals the full segments.
-        wait(|wake| (engine.checkpoint(Box::new(|it| it.map(|()| wake()).expect("done"))), true).1);
-        wait(|wake| {
-            (engine.compact_now(Box::new(|it| it.map(|()| wake()).expect("done"))), true).1
-        });
+        compact(self.server.engine());
     }
+}
+
+pub(crate) fn compact(engine: &Engine) {
+    // A checkpoint seals the full segments.
+    wait(|wake| (engine.checkpoint(Box::new(|it| it.map(|()| wake()).expect("done"))), true).1);
+    wait(|wake| (engine.compact_now(Box::new(|it| it.map(|()| wake()).expect("done"))), true).1);
 }

@@ -70,6 +70,16 @@ static SUBCOMMANDS: &[Command] = &[
         ..ROW
     },
     Command {
+        name: "replica",
+        arity: 4,
+        // Not `Write`, because a replica must catch up while writes are paused.
+        flags: &[Admin, NoScript, NoMulti],
+        categories: &["admin", "slow", "dangerous"],
+        summary: "Internal: stores the offset up to which a node may serve a replica.",
+        complexity: "O(1)",
+        ..ROW
+    },
+    Command {
         name: "set",
         arity: 4,
         flags: &[Write, NoScript, NoMulti],

@@ -170,16 +170,19 @@ enum Kind {
     Normal,
     /// Subscribers.
     Pubsub,
-    /// Masters and replicas, of which there are none.
-    Replication,
+    /// Replicas and standbys.
+    Replica,
+    /// The connection to a source, which is not listed.
+    Master,
 }
 
 impl Kind {
     fn matches(self, client: &Client) -> bool {
         match self {
-            Kind::Normal => !client.is_subscriber(),
+            Kind::Normal => !client.is_subscriber() && !Kind::Replica.matches(client),
             Kind::Pubsub => client.is_subscriber(),
-            Kind::Replication => false,
+            Kind::Replica => client.is_replica.load(Relaxed),
+            Kind::Master => false,
         }
     }
 }
@@ -192,8 +195,11 @@ fn kind(arg: &[u8]) -> Result<Kind, Fault> {
     if is_option(arg, "pubsub") {
         return Ok(Kind::Pubsub);
     }
-    if ["master", "replica", "slave"].iter().any(|other| is_option(arg, other)) {
-        return Ok(Kind::Replication);
+    if is_option(arg, "replica") || is_option(arg, "slave") {
+        return Ok(Kind::Replica);
+    }
+    if is_option(arg, "master") {
+        return Ok(Kind::Master);
     }
     Err(Fault::Bytes([b"ERR Unknown client type '", as_c_string(arg), b"'"].concat()))
 }

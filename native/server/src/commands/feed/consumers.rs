@@ -1,5 +1,6 @@
 //! FERRICSTORE.CONSUMER.
 
+use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_commands::families::help;
 use ferric_engine::feed::FeedError;
 
@@ -8,12 +9,14 @@ use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::feed::consumers::{Consumer, KEY, UNREADABLE, load, read_as, store};
 use crate::state::feed::cursor::{Cursor, Signer, fault_of};
 use crate::state::feed::retention;
+use crate::state::replicas::offsets;
 
 pub(crate) const HANDLERS: Handlers = &[
     ("ferricstore.consumer|del", delete),
     ("ferricstore.consumer|get", get),
     ("ferricstore.consumer|help", print_help),
     ("ferricstore.consumer|list", list),
+    ("ferricstore.consumer|replica", limit_replica),
     ("ferricstore.consumer|set", set),
 ];
 const MAX_CONSUMERS: usize = 128;
@@ -55,6 +58,17 @@ fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         }
     }
     store(&mut locked, &key, &consumers)?;
+    ctx.reply.ok();
+    Ok(())
+}
+
+/// `FERRICSTORE.CONSUMER REPLICA replicationid offset`
+fn limit_replica(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let limit = u64::try_from(parse_i64_or_fault(args[3])?).ok();
+    let limit = limit.filter(|_| args[2].len() == offsets::ID_BYTES);
+    offsets::set_limit(ctx.access, args[2], limit.ok_or(Fault::error("ERR syntax error"))?)?;
+    ctx.caller.session.running.sync = true;
+    ctx.caller.server.engine().sync_soon();
     ctx.reply.ok();
     Ok(())
 }
@@ -119,6 +133,8 @@ fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         "    Return a consumer's cursor.",
         "LIST",
         "    Return all consumers with their cursors and lag.",
+        "REPLICA <replicationid> <offset>",
+        "    Internal: store the offset up to which a node may serve a replica.",
         "SET <name> <cursor>",
         "    Store a cursor of FERRICSTORE.CHANGES, or $, and keep the log after it.",
     ];

@@ -19,6 +19,7 @@ use crate::node::server::Server;
 use crate::state::export::queue::{ClientSink, CountingSink, Event, Shared, Transfer};
 use crate::state::export::reading_bytes;
 use crate::state::export::summary::{Error, Summary};
+use crate::state::replicas::Plan;
 
 /// How long a follower may take to catch up with its leader.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -29,11 +30,8 @@ pub(crate) enum Destination {
     Client,
     /// Streamed to the client after its length, which takes an extra pass to compute.
     ClientWithLength,
-    /// Like `ClientWithLength`, for a replica with so many databases that then follows the log.
-    Replica {
-        databases: u16,
-        is_standby: bool,
-    },
+    /// Like `ClientWithLength`, for a replica that then follows the log.
+    Replica(Plan),
     File(PathBuf),
     /// The file of SAVE and BGSAVE.
     Save(SaveFile),
@@ -104,8 +102,8 @@ impl Task {
         // A cluster node may reopen its store meanwhile, and needs the old engine's memory then.
         drop(engine);
         let mut source = super::open(&options, databases).map_err(Error::failed)?;
-        if let Destination::Replica { is_standby, .. } = destination {
-            source.is_for_standby = is_standby;
+        if let Destination::Replica(plan) = &destination {
+            source.is_for_standby = plan.standby.is_some();
             // The log may yet renew what has expired by now, and otherwise deletes it.
             source.now_ms = 0;
         }
@@ -129,8 +127,8 @@ fn write(
             return file.write(length_of(source, request)?, |sink| source.write(request, sink));
         }
         Destination::ClientWithLength => shared.push(Event::Length(length_of(source, request)?)),
-        Destination::Replica { databases, .. } => {
-            source.check_for_replica(databases)?;
+        Destination::Replica(plan) => {
+            source.check_for_replica(&plan)?;
             let position = source.store.engine().feed_position(0, true).map_err(Error::failed)?;
             shared.push(Event::Start { position, length: length_of(source, request)? });
         }

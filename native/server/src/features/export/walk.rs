@@ -19,6 +19,8 @@ use crate::state::export::LIST_NODE;
 use crate::state::export::summary::{Error, Losses, Summary, beyond_databases, key_name};
 use crate::state::groups;
 use crate::state::replicaof::records::is_partial_copy;
+use crate::state::replicas::Plan;
+use crate::state::scripts::load::check_for_redis;
 use crate::state::scripts::stored;
 use crate::state::search::definitions;
 use crate::state::search::documents::retry_until_loaded;
@@ -63,9 +65,7 @@ impl Source {
         if now_ms != 0 {
             writer.auxiliary("ctime", (now_ms / 1000).to_string());
         }
-        let mut libraries = stored::read(engine, now_ms, engine.shards() as u16)
-            .map_err(|why| Error::Failed(format!("cannot read the function libraries: {why}")))?
-            .texts;
+        let mut libraries = self.libraries()?;
         libraries.retain(|_| !request.is_keys_only);
         let record = groups::stored::read(engine).map_err(Error::Failed)?;
         libraries.iter().for_each(|text| writer.library(text));
@@ -92,13 +92,24 @@ impl Source {
         Ok(Summary { keys: walk.keys, libraries: libraries.len() as u64, left_out, slots, group })
     }
 
-    /// Checks that a replica with so many databases can follow the log after this store.
-    pub(super) fn check_for_replica(&self, databases: u16) -> Result<(), Error> {
+    fn libraries(&self) -> Result<Vec<Vec<u8>>, Error> {
+        let engine = self.store.engine();
+        let failed = |why| Error::Failed(format!("cannot read the function libraries: {why}"));
+        Ok(stored::read(engine, self.now_ms, engine.shards() as u16).map_err(failed)?.texts)
+    }
+
+    /// Checks that a replica can follow the log after this store.
+    pub(super) fn check_for_replica(&self, plan: &Plan) -> Result<(), Error> {
         if groups::stored::read(self.store.engine()).map_err(Error::Failed)?.has_foreign_keys() {
             return Err(Error::failed(
                 "slots are moving to or from this group; the copy starts again after the move",
             ));
         }
+        if plan.is_redis {
+            let checked = self.libraries()?.iter().try_for_each(|text| check_for_redis(text));
+            checked.map_err(Error::Unsupported)?;
+        }
+        let databases = plan.databases;
         let mut found = None;
         for db in databases..self.databases {
             // A key that cannot be read fails the export itself.

@@ -88,6 +88,9 @@ fn with_ferricstore(
     let next = cursor.as_ref().map_or("-1".into(), |_| (position.offset + 1).to_string());
     if cursor.is_none() {
         position.marked.current_at_ms = wall_clock_us() / 1000;
+        if position.error.is_empty() {
+            log::info!("migration: connected; the source reads all data before it sends a copy");
+        }
     }
     let standby = Some(Standby::new(&greeting, position.marked.clone()));
     let answer = ask(&[b"PSYNC", cursor.as_deref().unwrap_or("?").as_bytes(), next.as_bytes()])?;
@@ -112,7 +115,7 @@ fn with_redis(
     ask: &mut Ask<'_>,
     info: Option<&str>,
 ) -> Result<Option<FullSync>, End> {
-    if applier.position().is_standby && !applier.position().may_copy {
+    if applier.position().is_standby && !applier.position().may_copy_any() {
         return Err(needs_copy("the source is no longer a FerricStore server"));
     }
     let own_slots = slots::of_group(&*applier.store().get()?);

@@ -133,7 +133,9 @@ pub(super) fn load(
     let mut position =
         Position { replication_id, offset, consent: Consent::Similar, ..loader.position };
     // A standby's copy is complete at the first mark, which follows the users.
-    if !is_standby {
+    if is_standby {
+        standby::forget_own_standbys(applier.store())?;
+    } else {
         position.data = Data::Copy;
         position.link = Link::Streaming;
     }

@@ -52,7 +52,8 @@ pub fn migration_status(server: &Server) -> Option<Status> {
         (position.lag_bytes, position.lag_ms) = connection.spool.lag();
     }
     if position.is_standby {
-        position.lag_ms = (wall_clock_us() / 1000).saturating_sub(position.marked.current_at_ms);
+        // After the clock has been set back, the age is unknown, and must not look like 0.
+        position.lag_ms = (wall_clock_us() / 1000).abs_diff(position.marked.current_at_ms);
     }
     Some(Status {
         host: source.host.clone(),

@@ -21,6 +21,7 @@ const MAX_INPUT_BYTES: usize = 4 << 10;
 pub(super) fn take_over(session: &mut Session, attachment: Attachment) {
     session.exporting.replica = Some(Box::new(attachment));
     session.output_source = Some(exchange);
+    session.client().is_replica.store(true, Relaxed);
     // The link has a timeout of its own.
     session.client().no_timeout.store(true, Relaxed);
     // Ends this call, so that no further command runs.

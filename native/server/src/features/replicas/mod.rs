@@ -9,7 +9,9 @@
 //! writers do nothing for it, and each transaction leads to a state that the store has had.
 
 mod connection;
+mod consumer;
 mod edits;
+mod limit;
 mod output;
 mod pipe;
 mod recent;
@@ -29,11 +31,12 @@ use ferric_runtime::random::random_u64;
 use ferric_runtime::thread;
 use sha2::{Digest, Sha256};
 
+use crate::node::catalog::explain;
 use crate::node::server::{Node, Server};
 use crate::node::session::Session;
 use crate::state::export::queue::Transfer;
-use crate::state::replicas::link::Link;
-use crate::state::replicas::{MAX_LINKS, Plan};
+use crate::state::replicas::link::{End, Link};
+use crate::state::replicas::{MAX_LINKS, Plan, offsets};
 use pipe::Pipe;
 
 /// Leaders of earlier versions log no tombstones for expired keys.
@@ -43,6 +46,13 @@ const ID_MARK: &str = "fe771c00";
 /// A link's backlog takes at most a 32nd of the memory budget, within these limits.
 const MIN_BACKLOG_BYTES: u64 = 2 << 20;
 const MAX_BACKLOG_BYTES: u64 = 16 << 20;
+
+/// Why a replica may have the better copy, and how an operator overrules that.
+const OTHER_STORE: &str =
+    "the replica has the data of another store, or of this one before it was lost or restored";
+const OLDER_COPY: &str =
+    "the replica may have writes that this store lacks, as an older copy of its directory would";
+const CONSENT: &str = "to overwrite it, send it REPLICAOF NO ONE and then REPLICAOF again";
 
 /// The error for PSYNC. With this code a replica keeps its data, and asks again after a second.
 pub(crate) fn refusal(reason: &str) -> String {
@@ -77,14 +87,25 @@ pub(crate) fn plan(server: &Server, session: &Session) -> Plan {
     let host = peer.rsplit_once(':').map_or(&*peer, |(host, _)| host);
     let address = format!("{host}:{}", introduction.port);
     let standby = introduction.standby.clone();
+    let is_partial = server.groups().routes.load().record.is_sharded();
     if standby.is_some() {
-        return Plan { address, standby, target: Target::ANY, databases: server.databases() };
+        let databases = server.databases();
+        return Plan {
+            address,
+            standby,
+            target: Target::ANY,
+            databases,
+            is_redis: false,
+            is_partial,
+        };
     }
     Plan {
         address,
         standby,
         target: Target { flavor, has_modules: tunables.replica_modules.get() != 0 },
         databases: tunables.replica_databases.get().try_into().unwrap_or(u16::MAX),
+        is_redis: !introduction.is_valkey && flavor != Flavor::Valkey,
+        is_partial,
     }
 }
 
@@ -103,17 +124,38 @@ pub(crate) fn admit(server: &Server, plan: &Plan, id: &[u8]) -> Result<(), Strin
     } else if !server.node.gates.knows_leader() {
         return Err("this node has no leader".into());
     }
+    let replicas = &server.node.replicas;
     let reason = if !server.gate().has_version(CLUSTER_VERSION) {
         "replicas need cluster version 5: upgrade all nodes, and run `bin/ferricstore cluster \
          finalize`"
+            .into()
     } else if id.starts_with(ID_MARK.as_bytes()) && !id.starts_with(history(engine).as_bytes()) {
-        "the replica has the data of another store, or of this one before it was lost or restored; \
-         to overwrite it, send it REPLICAOF NO ONE and then REPLICAOF again"
+        format!("{OTHER_STORE}; {CONSENT}")
+    } else if id == b"?"
+        && plan.standby.is_none()
+        && let Some(reason) = replicas.last_stop(plan).filter(|it| it.ends_with(CONSENT))
+    {
+        // A restart from an append-only file keeps the data and loses the ID. After REPLICAOF NO
+        // ONE, a replica has an ID of its own.
+        reason
     } else {
-        return server.node.replicas.recent_stop(plan).map_or(Ok(()), Err);
+        return replicas.recent_stop(plan).map_or(Ok(()), Err);
     };
-    server.node.replicas.stop(plan, reason, 0);
-    Err(reason.into())
+    replicas.stop(plan, &reason, 0);
+    Err(reason)
+}
+
+/// Checks that the store has all that a replica with this ID and offset has got from it.
+fn check_overwrite(pipe: &Pipe, id: &[u8], offset: u64) -> Result<(), End> {
+    if !id.starts_with(ID_MARK.as_bytes()) {
+        return Ok(());
+    }
+    pipe.await_current()?;
+    match pipe.server()?.with_access(|access| offsets::covers(access, id, offset)) {
+        Ok(true) => Ok(()),
+        Ok(false) => Err(End::Stopped(format!("{OLDER_COPY}; {CONSENT}"))),
+        Err(fault) => Err(End::Closed(explain(fault))),
+    }
 }
 
 /// Continues the link `id` after `offset` on this session, if that is possible.
@@ -137,26 +179,30 @@ pub(crate) fn resume(
     true
 }
 
+type Export = fn(&Server, &Plan) -> Result<Transfer, String>;
+
 /// How a link begins.
 pub(crate) enum Begin {
-    Snapshot(Transfer),
+    /// With an export, for a replica whose data has this replication ID and offset.
+    Snapshot { id: Vec<u8>, offset: u64, export: Export },
     /// With a standby that has the log up to this position, and the commands up to this offset.
     At(Position, u64),
 }
 
-/// Starts a new link on this session, at a standby's position and offset, or else with the snapshot
-/// that `export` begins.
+/// Starts a new link on this session.
 pub(crate) fn start(
     server: &Server,
     session: &mut Session,
     plan: Plan,
-    at: Option<(Position, u64)>,
-    export: impl FnOnce() -> Result<Transfer, String>,
+    begin: Begin,
 ) -> Result<(), String> {
     let engine = server.engine();
-    // Before the export, which ends no earlier.
-    let hold = engine.hold_log(at.as_ref().map_or(engine.durable(), |(it, _)| it.unread()));
-    let offset = at.as_ref().map_or(0, |(_, offset)| *offset);
+    let (address, offset) = match &begin {
+        // The export ends no earlier.
+        Begin::Snapshot { .. } => (engine.durable(), 0),
+        Begin::At(position, offset) => (position.unread(), *offset),
+    };
+    let hold = engine.hold_log(address);
     let id = format!("{}{:016x}", history(engine), random_u64());
     let backlog_bytes = (engine.max_memory() / 32).clamp(MIN_BACKLOG_BYTES, MAX_BACKLOG_BYTES);
     let link = Link::new(id, plan, (offset, hold.get()), 1 << backlog_bytes.ilog2());
@@ -165,10 +211,6 @@ pub(crate) fn start(
         link.attach(session.client(), offset).filter(|_| server.node.replicas.add(&link));
     let attachment =
         attachment.ok_or(format!("{MAX_LINKS} replicas are connected to this node"))?;
-    let begin = match at {
-        Some((position, offset)) => Begin::At(position, offset),
-        None => Begin::Snapshot(export()?),
-    };
     let pipe = Pipe::new(server, link, hold);
     let thread = thread::Builder::named("ferric-replica");
     let started = thread.spawn(move || sender::run(&pipe, begin));

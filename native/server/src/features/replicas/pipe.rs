@@ -6,7 +6,11 @@ use std::time::Duration;
 
 use ferric_engine::Engine;
 use ferric_engine::feed::ReaderHold;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::thread;
 
+use super::limit::Limit;
+use crate::base::clock::steady_ms;
 use crate::node::server::{Node, Server};
 use crate::state::export::queue::MAX_CHUNK_BYTES;
 use crate::state::replicas::link::{End, Link, Part};
@@ -15,12 +19,36 @@ use crate::state::replicas::link::{End, Link, Part};
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a replica may be silent or disconnected.
 const MAX_SILENCE_S: u64 = 300;
+/// A node that is cut off for this long ends a link, whose replica may find a better node.
+const MAX_STALENESS_MS: u64 = 10_000;
+/// The first wait for a limit to be committed.
+const MIN_DELAY: Duration = Duration::from_micros(500);
+
+/// This node has all that was committed at the returned time; 0 if none is known.
+///
+/// # Errors
+/// It has been out of date for too long since `began_ms`.
+pub(super) fn fresh_at_ms(server: &Server, began_ms: u64, asks_leader: bool) -> Result<u64, End> {
+    let now_ms = steady_ms();
+    if server.is_sole_leader() {
+        return Ok(now_ms);
+    } else if asks_leader {
+        server.engine().read_barrier(None);
+    }
+    let fresh_ms = server.engine().staleness_ms().map_or(0, |it| now_ms.saturating_sub(it));
+    match now_ms - fresh_ms.max(began_ms) {
+        ..MAX_STALENESS_MS => Ok(fresh_ms),
+        _ => Err(End::Closed("this node is not up to date with a leader".into())),
+    }
+}
 
 #[derive(Clone)]
 pub(super) struct Pipe {
     pub link: Arc<Link>,
     pub node: Arc<Node>,
     pub hold: Arc<ReaderHold>,
+    /// A standby needs none, because it has a cursor.
+    limit: Option<Arc<Mutex<Limit>>>,
     /// Weak, because a cluster node that reopens its store needs the old engine's memory.
     engine: Weak<Engine>,
 }
@@ -28,7 +56,8 @@ pub(super) struct Pipe {
 impl Pipe {
     pub(super) fn new(server: &Server, link: Arc<Link>, hold: ReaderHold) -> Pipe {
         let engine = Arc::downgrade(server.engine());
-        Pipe { link, node: Arc::clone(&server.node), hold: Arc::new(hold), engine }
+        let limit = link.plan.standby.is_none().then(Arc::default);
+        Pipe { link, node: Arc::clone(&server.node), hold: Arc::new(hold), limit, engine }
     }
 
     /// The engine, unless the link has ended or must end now.
@@ -42,7 +71,30 @@ impl Pipe {
         let engine = self.check()?;
         let server =
             self.node.openings.current.get().filter(|it| Arc::ptr_eq(it.engine(), &engine));
-        server.ok_or_else(|| End::Closed("the store is closed".into()))
+        let server = server.ok_or_else(|| End::Closed("the store is closed".into()));
+        server.inspect_err(|end| self.link.end(end.clone()))
+    }
+
+    /// Waits until this node has all that is committed, so that a follower that lags is not taken
+    /// for an older copy.
+    pub(super) fn await_current(&self) -> Result<(), End> {
+        let began_ms = steady_ms();
+        while fresh_at_ms(&*self.server()?, began_ms, true)? < began_ms {
+            thread::sleep(CHECK_INTERVAL);
+        }
+        Ok(())
+    }
+
+    /// Waits until the stored limit allows so many more bytes of commands.
+    pub(super) fn reserve(&self, bytes: usize) -> Result<(), End> {
+        let Some(limit) = &self.limit else { return Ok(()) };
+        limit.lock().offset += bytes as u64;
+        let mut delay = MIN_DELAY;
+        while !limit.lock().poll(&*self.server()?, &self.link.id) {
+            thread::sleep(delay);
+            delay = CHECK_INTERVAL.min(delay * 3 / 2);
+        }
+        Ok(())
     }
 
     fn check_bounds(&self) -> Result<Arc<Engine>, End> {
@@ -65,6 +117,10 @@ impl Pipe {
 
     /// Waits until the link has taken the bytes.
     pub(super) fn send(&self, part: Part, bytes: &[u8]) -> Result<(), End> {
+        if let Part::Commands = part {
+            // Also without bytes, because the limit of an idle link has to come down.
+            self.reserve(bytes.len())?;
+        }
         for chunk in bytes.chunks(MAX_CHUNK_BYTES) {
             self.check()?;
             while !self.link.offer(part, chunk, CHECK_INTERVAL) {

@@ -25,7 +25,9 @@ use crate::state::replicas::link::{End, Milestone, Part};
 const ROUND_INTERVAL: Duration = Duration::from_millis(10);
 /// A round ends with the frame in which it has read this much.
 const ROUND_BYTES: u64 = 1 << 20;
-const PING_INTERVAL_MS: u64 = 1000;
+/// Every fourth ping of an idle link needs a write of its [limit](super::limit).
+const PING_INTERVAL_MS: u64 = 3000;
+const KEEPALIVE_INTERVAL_MS: u64 = 1000;
 /// How often an acknowledgement is requested, and `async` writes are committed.
 const HURRY_INTERVAL_MS: u64 = 100;
 /// After a failed snapshot, the next one waits this many times as long as that took.
@@ -36,7 +38,12 @@ const MAX_RETRY_MS: u64 = 300_000;
 pub(super) fn run(pipe: &Pipe, begin: Begin) {
     let serve = || {
         let mut sender = match begin {
-            Begin::Snapshot(snapshot) => Sender::new(pipe, send_snapshot(pipe, snapshot)?, 0),
+            Begin::Snapshot { id, offset, export } => {
+                let snapshot = super::check_overwrite(pipe, &id, offset)
+                    .and_then(|()| export(&*pipe.server()?, &pipe.link.plan).map_err(End::Closed))
+                    .inspect_err(|end| refuse(pipe, end, 0))?;
+                Sender::new(pipe, send_snapshot(pipe, snapshot)?, 0)
+            }
             Begin::At(at, offset) => Sender::new(pipe, standby::continue_at(pipe, at)?, offset),
         };
         sender.run().inspect_err(|end| standby::report_end(&mut sender.translator.out, end))
@@ -58,6 +65,14 @@ pub(super) fn run(pipe: &Pipe, begin: Begin) {
     node.replicas.remove(link);
 }
 
+/// Answers PSYNC with an error.
+fn refuse(pipe: &Pipe, end: &End, pause_ms: u64) {
+    if let End::Stopped(reason) = end {
+        pipe.node.replicas.stop(&pipe.link.plan, reason, pause_ms);
+    }
+    pipe.link.refuse(end.clone(), &super::refusal(end.reason()));
+}
+
 /// Returns the position at which the snapshot ends.
 fn send_snapshot(pipe: &Pipe, snapshot: Transfer) -> Result<Position, End> {
     let Pipe { link, node, .. } = pipe;
@@ -71,8 +86,7 @@ fn send_snapshot(pipe: &Pipe, snapshot: Transfer) -> Result<Position, End> {
             let end = failure(event);
             let pause_ms =
                 (RETRY_FACTOR * (steady_ms() - began_ms)).clamp(MIN_RETRY_MS, MAX_RETRY_MS);
-            node.replicas.stop(&link.plan, end.reason(), pause_ms);
-            link.refuse(end.clone(), &super::refusal(end.reason()));
+            refuse(pipe, &end, pause_ms);
             return Err(end);
         }
     };
@@ -80,9 +94,17 @@ fn send_snapshot(pipe: &Pipe, snapshot: Transfer) -> Result<Position, End> {
     node.replicas.clear_stop(&link.plan);
     node.replicas.full_syncs.fetch_add(1, Relaxed);
     pipe.send(Part::Preamble, format!("+FULLRESYNC {} 0\r\n${length}\r\n", link.id).as_bytes())?;
+    let mut sent = 0;
     loop {
         match next_event(pipe, &snapshot, b"")? {
-            Event::Chunk(chunk) => pipe.send(Part::Preamble, &chunk)?,
+            Event::Chunk(chunk) => {
+                sent += chunk.len() as u64;
+                // The replica is about to take the ID. Failed snapshots must not displace others'.
+                if sent == length {
+                    pipe.reserve(0)?;
+                }
+                pipe.send(Part::Preamble, &chunk)?;
+            }
             Event::End(Ok(_)) => {
                 link.set_thread_bytes(0);
                 return Ok(position);
@@ -102,7 +124,7 @@ fn failure(event: Event) -> End {
 
 /// Waits for the export, and sends `keepalive` meanwhile.
 fn next_event(pipe: &Pipe, snapshot: &Transfer, keepalive: &[u8]) -> Result<Event, End> {
-    let mut pings = Interval::new(PING_INTERVAL_MS);
+    let mut pings = Interval::new(KEEPALIVE_INTERVAL_MS);
     loop {
         let job = match snapshot.poll() {
             Ok(event) => return Ok(event),

@@ -1,12 +1,59 @@
 //! The commands that a replica receives. `scripts/check replicas` runs them on real servers.
 
+use std::sync::Arc;
+
 use ferric_engine::io::sim::SimIo;
 use ferric_resp::Value;
 use ferric_test_support::eventually;
 
+use crate::base::progress::Next;
+use crate::node::server::Server;
 use crate::node::session::Session;
-use crate::testing::store::{Store, command, items, open, text};
-use crate::testing::{local_peer, outlive_ttl};
+use crate::state::replicas::offsets;
+use crate::testing::store::{SEGMENT, command, compact, items, open, text};
+use crate::testing::{Fixture, local_peer, outlive_ttl};
+
+/// Unlike a fixture, it shares its server, which a link's thread calls.
+struct Store {
+    session: Session,
+    server: Arc<Server>,
+    disk: SimIo,
+}
+
+impl Store {
+    /// Runs a command, and waits until it is committed.
+    fn ask(&mut self, line: &str) -> Value {
+        let engine = self.server.engine();
+        let mut input = command(line);
+        let mut out = Vec::new();
+        eventually("the command has run", || {
+            let input = std::mem::take(&mut input);
+            let progress = self.server.execute(&mut self.session, &input, &mut out, true);
+            if progress.next == Next::Cold {
+                engine.fetch(progress.missing, Box::new(|| ()));
+            }
+            progress.next == Next::Read
+        });
+        let written = engine.written();
+        engine.sync_soon();
+        eventually("it is committed", || engine.is_durable(written));
+        Value::parse(&out).expect("RESP").expect("a reply").0
+    }
+
+    fn say(&mut self, line: &str) -> String {
+        text(&self.ask(line))
+    }
+
+    fn write(&mut self, lines: &str) {
+        let failed = lines.split("; ").find(|line| matches!(self.ask(line), Value::Error(_)));
+        assert_eq!(failed, None);
+    }
+
+    fn fill(&mut self, segments: usize) {
+        let line = format!("SET filler {}", "x".repeat(SEGMENT / 4 - 5000));
+        (0..segments * 4).for_each(|_| self.write(&line));
+    }
+}
 
 struct Replica {
     session: Session,
@@ -16,7 +63,13 @@ struct Replica {
 }
 
 fn source() -> Store {
-    let mut store = open(SimIo::new());
+    source_on(SimIo::new())
+}
+
+fn source_on(disk: SimIo) -> Store {
+    let Fixture { session, server, disk } = open(disk).0;
+    let mut store = Store { session, server: Arc::new(server), disk };
+    store.server.current();
     store.write("CONFIG SET serve-replicas yes stream-node-max-entries 2");
     store
 }
@@ -160,7 +213,7 @@ fn a_value_whose_earlier_state_is_compacted_is_sent_whole() {
     store.fill(3);
     let mut replica = Replica::synced(&store);
     store.write("LINSERT l BEFORE pivot x; SWAPDB 0 1");
-    store.compact();
+    compact(store.server.engine());
     assert_eq!(replica.changes(&mut store), "SWAPDB 0 1; RESTORE l");
 }
 
@@ -185,9 +238,8 @@ fn a_replica_resumes_after_what_it_has_acknowledged() {
     let (mut second, reply) = Replica::ask(&store, &first.id, first.offset);
     assert_eq!((&*reply, &*second.changes(&mut store)), ("+CONTINUE", "SET b 2"));
     assert!(first.session.client().is_killed());
-    for offset in [0, 1 << 40] {
-        assert!(Replica::ask(&store, &first.id, offset).1.starts_with("+FULLRESYNC"));
-    }
+    assert!(Replica::ask(&store, &first.id, 0).1.starts_with("+FULLRESYNC"));
+    assert!(Replica::ask(&store, &first.id, 1 << 40).1.contains("older copy"));
 }
 
 #[test]
@@ -220,6 +272,77 @@ fn a_slow_replica_is_dropped() {
 fn a_replica_of_another_store_is_not_overwritten() {
     let id = Replica::synced(&source()).id;
     assert!(Replica::ask(&source(), &id, 0).1.contains("another store"));
+}
+
+#[test]
+fn an_older_copy_of_the_source_does_not_overwrite_its_replica_but_a_restart_does() {
+    let mut store = source();
+    let before_link = store.disk.snapshot();
+    let mut replica = Replica::synced(&store);
+    let before_write = store.disk.snapshot();
+    store.write("SET k new");
+    replica.changes(&mut store);
+    let ask = |store: &Store| Replica::ask(store, &replica.id, replica.offset).1;
+    for disk in [before_link, before_write] {
+        let mut older = source_on(disk);
+        older.fill(1);
+        assert!(ask(&older).contains("older copy"));
+        assert!(older.say("INFO replication").contains("state=stopped"));
+    }
+    assert!(
+        ask(&source_on(store.disk.crash_images(1, 3).pop().expect("an image")))
+            .starts_with("+FULLRESYNC")
+    );
+}
+
+#[test]
+fn the_limit_of_an_offset_is_stored_during_a_pause_and_comes_down_after_a_burst() {
+    let mut store = source();
+    let mut replica = Replica::synced(&store);
+    store.fill(4);
+    store.write("CLIENT PAUSE 9999999 WRITE");
+    replica.changes(&mut store);
+    let covers = |offset| {
+        let id = replica.id.as_bytes();
+        store.server.with_access(|access| offsets::covers(access, id, offset as u64)) == Ok(true)
+    };
+    eventually("it has come down", || !covers(replica.offset + 1000));
+    assert!(covers(replica.offset));
+}
+
+#[test]
+fn a_protected_replica_stays_protected_when_a_restart_loses_its_id() {
+    let store = source();
+    for id in [&Replica::synced(&source()).id, "?"] {
+        assert!(Replica::ask(&store, id, 0).1.contains("another store"));
+    }
+    assert!(Replica::ask(&store, &"1".repeat(40), 0).1.starts_with("+FULLRESYNC"));
+}
+
+#[test]
+fn a_library_with_valkeys_names_stops_only_a_redis_replica() {
+    let load = |api| {
+        format!("FUNCTION LOAD #!lua\tname={api}\n{api}.register_function('{api}',function()end)")
+    };
+    let mut store = source();
+    store.write(&load("redis"));
+    let mut replica = Replica::synced(&store);
+    store.write(&load("server"));
+    replica.acknowledge(&store);
+    eventually("it stops", || store.say("INFO replication").contains("library 'server'"));
+    assert!(Replica::ask(&store, "?", 0).1.contains("library 'server'"));
+    store.write("CONFIG SET serve-replicas-target valkey");
+    Replica::synced(&store);
+}
+
+#[test]
+fn a_replica_is_a_client_of_the_type_replica() {
+    let mut store = source();
+    let replica = Replica::synced(&store);
+    assert!(store.say("CLIENT LIST TYPE replica").contains("flags=S"));
+    store.write("CLIENT KILL TYPE normal; CLIENT KILL TYPE master");
+    assert!(!replica.session.client().is_killed());
+    assert_eq!(store.say("CLIENT KILL TYPE replica"), "1");
 }
 
 #[test]

@@ -25,6 +25,7 @@ use crate::base::clock::steady_ms;
 use crate::state::export::summary::{beyond_databases, key_name};
 use crate::state::groups;
 use crate::state::replicas::link::End;
+use crate::state::scripts::load::check_for_redis;
 use crate::state::scripts::stored::library_name;
 
 /// Remembered values take at most the memory budget divided by this.
@@ -310,7 +311,7 @@ impl Translator {
             }
             self.unsent.insert(name, unsent);
         }
-        self.send_libraries();
+        self.send_libraries()?;
         self.out.commit();
         self.out.pipe.link.set_thread_bytes(self.recent.bytes as u64);
         Ok(())
@@ -337,7 +338,7 @@ impl Translator {
 
     /// Removes the changed libraries before it loads any, because a function may have moved from
     /// one to another.
-    fn send_libraries(&mut self) {
+    fn send_libraries(&mut self) -> Result<(), End> {
         let libraries = std::mem::take(&mut self.libraries);
         let body = format!("\nredis.register_function('f{}', function() end)", self.placeholder);
         for name in libraries.keys() {
@@ -347,7 +348,11 @@ impl Translator {
             self.out.command(&[b"FUNCTION", b"DELETE", name]);
         }
         for text in libraries.values().flatten() {
+            if self.out.pipe.link.plan.is_redis {
+                check_for_redis(text).map_err(|what| unsupported(&what))?;
+            }
             self.out.command(&[b"FUNCTION", b"LOAD", text]);
         }
+        Ok(())
     }
 }

@@ -82,6 +82,8 @@ pub struct Client {
     pub(crate) protocol: AtomicU8,
     pub(crate) no_evict: AtomicBool,
     pub(crate) no_timeout: AtomicBool,
+    /// It follows this node with PSYNC.
+    pub(crate) is_replica: AtomicBool,
     pub(crate) no_touch: AtomicBool,
     pub(crate) is_readonly: AtomicBool,
     /// The client uses the Redis Cluster port.
@@ -170,6 +172,7 @@ impl Client {
             protocol: AtomicU8::new(protocol),
             no_evict: AtomicBool::new(false),
             no_timeout: AtomicBool::new(false),
+            is_replica: AtomicBool::new(false),
             no_touch: AtomicBool::new(false),
             is_readonly: AtomicBool::new(false),
             is_cluster_mode: AtomicBool::new(false),
@@ -356,6 +359,9 @@ impl Client {
         let mut flags = String::new();
         if self.monitor.load(Relaxed) {
             flags.push('O');
+        }
+        if self.is_replica.load(Relaxed) {
+            flags.push('S');
         }
         if self.is_subscriber() {
             flags.push('P');

@@ -291,6 +291,11 @@ impl Position {
         })
     }
 
+    /// Whether a requested copy may come from another store than the standby's data.
+    pub(crate) fn may_copy_any(&self) -> bool {
+        self.may_copy && (!self.is_standby || self.consent == Consent::Anything)
+    }
+
     /// Changes the state of the link, and clears the previous state's error.
     pub(crate) fn with_link(self, link: Link) -> Position {
         Position { link, blocked_by: String::new(), error: String::new(), ..self }
@@ -337,6 +342,8 @@ impl Keys {
         // Resuming automatically would undo the restore.
         if position.timeline != self.1.0 {
             position = Position { error: RESTORED.into(), ..position.with_link(Link::Stopped) };
+            // A salvage may have lost writes before the cursor.
+            position.marked.cursor.clear();
         }
         Ok(Some(Records { source, position }))
     }

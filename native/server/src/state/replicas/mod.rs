@@ -1,6 +1,7 @@
 //! The [replicas](crate::features::replicas) that a node serves.
 
 pub(crate) mod link;
+pub(crate) mod offsets;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -22,6 +23,7 @@ const STOP_KEPT_MS: u64 = 60_000;
 pub(crate) struct Introduction {
     pub(crate) port: u16,
     pub(crate) flavor: Option<Flavor>,
+    pub(crate) is_valkey: bool,
     /// The name of a [standby](crate::node::standby).
     pub(crate) standby: Option<String>,
 }
@@ -33,6 +35,10 @@ pub(crate) struct Plan {
     pub(crate) address: String,
     pub(crate) target: Target,
     pub(crate) databases: u16,
+    /// It is neither Valkey nor a standby. Valkey 8 has the target of Redis 7.
+    pub(crate) is_redis: bool,
+    /// It gets only the keys of this node's group.
+    pub(crate) is_partial: bool,
     pub(crate) standby: Option<String>,
 }
 
@@ -104,15 +110,21 @@ impl Replicas {
         (stop.asked_ms < stop.retry_ms).then(|| stop.reason.clone())
     }
 
+    /// The reason of the replica's last stop, even if it has been away since.
+    pub(crate) fn last_stop(&self, plan: &Plan) -> Option<String> {
+        let stops = self.stops.lock();
+        stops.iter().find(|stop| stop.plan.address == plan.address).map(|stop| stop.reason.clone())
+    }
+
     /// The stopped replicas, with the reasons.
     pub(crate) fn stopped(&self) -> Vec<(Plan, String)> {
         let links = self.links();
-        let mut stops = self.stops.lock();
-        stops.retain(|stop| {
+        let stops = self.stops.lock();
+        let current = stops.iter().filter(|stop| {
             steady_ms() < stop.asked_ms + STOP_KEPT_MS
                 || links.iter().any(|link| link.plan.address == stop.plan.address)
         });
-        stops.iter().map(|stop| (stop.plan.clone(), stop.reason.clone())).collect()
+        current.map(|stop| (stop.plan.clone(), stop.reason.clone())).collect()
     }
 
     /// What the caches have to leave to the replicas.
@@ -127,8 +139,10 @@ impl Replicas {
 
     /// A line of INFO for each replica.
     pub(crate) fn describe(&self, written: u64) -> Vec<String> {
-        let head =
-            |plan: &Plan| format!("addr={},target={}", plan.address, plan.target.flavor.name());
+        let head = |plan: &Plan| {
+            let keys = if plan.is_partial { "group" } else { "all" };
+            format!("addr={},target={},keys={keys}", plan.address, plan.target.flavor.name())
+        };
         let stopped = self.stopped();
         let mut lines = Vec::new();
         for link in self.links() {

@@ -5,12 +5,27 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_engine::{Engine, Lsn};
-use ferric_lua::Allowance;
+use ferric_lua::{Allowance, Interpreter};
 use sha1::{Digest, Sha1};
 
 use super::libraries::{Function, Libraries, Library, LibraryChange};
 use super::limits::{LONG_LIMITS, load_limits};
 use super::{Scripts, shebang, stored};
+
+/// Checks that Redis can load a stored library. It exits if a snapshot has one that it cannot.
+///
+/// # Errors
+/// A description of the library.
+pub(crate) fn check_for_redis(code: &[u8]) -> Result<(), String> {
+    let (name, start) = shebang::library(code).map_err(|why| why.escape_ascii().to_string())?;
+    if Interpreter::new("7.0.0").loads_in_redis(&code[start..], &LONG_LIMITS) {
+        return Ok(());
+    }
+    Err(format!(
+        "Redis cannot load the function library '{}': it lacks Valkey's names such as `server`",
+        name.escape_ascii()
+    ))
+}
 
 impl Scripts {
     /// Replaces the libraries. Replies that depend on them also depend on this position of the log.

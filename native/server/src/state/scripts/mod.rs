@@ -9,7 +9,7 @@ mod call;
 mod known;
 pub(crate) mod libraries;
 pub(crate) mod limits;
-mod load;
+pub(crate) mod load;
 pub(crate) mod pool;
 mod running;
 pub(crate) mod shebang;

@@ -3,7 +3,7 @@
 use crate::features::replicaof::apply::Applier;
 use crate::features::replicaof::snapshot::content_counts;
 use crate::features::replicaof::{End, slots};
-use crate::node::standby::Greeting;
+use crate::node::standby::{Greeting, is_protected};
 use crate::state::replicaof::records::{Data, Position};
 
 /// An earlier release would not keep a standby's cursor.
@@ -45,21 +45,23 @@ pub(crate) fn admit(applier: &Applier<'_>, source: &Greeting) -> Result<Option<S
             source.databases
         )));
     }
+    if source.needs_login && !is_protected(&server) && !applier.source().is_skipped(PASSWORD) {
+        return Err(End::Stopped { name: PASSWORD.into(), message: OPEN.into() });
+    }
     let is_same_history = *replication_id == source.history;
-    if continues && is_same_history {
+    if continues && marked.cursor.is_empty() {
+        return Err(needs_copy("this standby has been restored or salvaged, and may lack writes"));
+    } else if continues && is_same_history {
         return Ok(Some(marked.cursor.clone()));
     }
     let counts = server.with_access(|access| content_counts(&server, access));
     let is_empty = counts.map_err(|_| End::Cancelled)? == (0, 0) && !is_complete;
-    let was_interrupted = data.is_partial() && is_same_history;
-    if !(*may_copy || is_empty || was_interrupted) {
+    let is_repeated = (*may_copy || data.is_partial()) && is_same_history;
+    if !(applier.position().may_copy_any() || is_empty || is_repeated) {
         return Err(needs_copy(match applier.position().is_standby {
             true => "the source is another store, or has been emptied, restored or sharded",
             false => "this store has data of its own",
         }));
-    }
-    if source.needs_login && !server.needs_login() && !applier.source().is_skipped(PASSWORD) {
-        return Err(End::Stopped { name: PASSWORD.into(), message: OPEN.into() });
     }
     Ok(None)
 }
@@ -68,6 +70,7 @@ pub(crate) fn admit(applier: &Applier<'_>, source: &Greeting) -> Result<Option<S
 pub(crate) fn needs_copy(cause: &str) -> End {
     End::stopped(format!(
         "{cause}; to replace the data here by the source's, run FERRICSTORE.FOLLOW RESUME RESYNC, \
-         or keep it and accept writes with REPLICAOF NO ONE"
+         or keep it and accept writes with REPLICAOF NO ONE (after an incomplete copy, with \
+         FERRICSTORE.FOLLOW STOP FORCE)"
     ))
 }

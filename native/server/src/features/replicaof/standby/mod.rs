@@ -11,7 +11,9 @@ mod users;
 
 use super::End;
 use super::apply::{Batch, Store};
-use crate::node::standby::{Greeting, Mark, Message};
+use crate::node::catalog::explain;
+use crate::node::standby::{CONSUMER_PREFIX, Greeting, Mark, Message};
+use crate::state::feed::consumers;
 use crate::state::replicaof::records::{MAX_CLOCK_DIFFERENCE_MS, Marked};
 use crate::state::replicaof::shown;
 use clock::SourceClock;
@@ -48,7 +50,9 @@ impl Standby {
                 let cause = format!("the source cannot continue: {}", shown(why));
                 return Err(admission::needs_copy(&cause));
             }
-            Message::Users { needs_login, users } => self.users.receive(needs_login, users),
+            Message::Users { needs_login, users, inherited } => {
+                self.users.receive(needs_login, users, inherited);
+            }
             Message::Record { .. } | Message::Delta { .. } => records::add(batch, message)?,
         }
         Ok(false)
@@ -74,6 +78,23 @@ impl Standby {
         };
         Ok(())
     }
+}
+
+/// Removes the consumers of the standbys that this store had while it was a source.
+pub(super) fn forget_own_standbys(store: &Store) -> Result<(), End> {
+    let outcome = store.get()?.with_access(|access| {
+        let key = access.reserved_key(consumers::KEY);
+        let mut locked = access.acquire(&key)?;
+        let mut list = consumers::load(&mut locked, &key, true)?;
+        match list.extract_if(.., |it| it.name.starts_with(CONSUMER_PREFIX.as_bytes())).count() {
+            0 => Ok(()),
+            _ => consumers::store(&mut locked, &key, &list),
+        }
+    });
+    if let Err(fault) = outcome {
+        log::warn!("standby: cannot remove the consumers of earlier standbys: {}", explain(fault));
+    }
+    Ok(())
 }
 
 pub(super) fn decode(message: &[u8]) -> Result<Message<'_>, End> {

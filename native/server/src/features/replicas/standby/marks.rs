@@ -7,8 +7,10 @@ use super::pin::Pin;
 use super::send;
 use crate::base::clock::{steady_ms, wall_clock_us};
 use crate::features::replicas::output::Output;
+use crate::features::replicas::pipe::fresh_at_ms;
+use crate::node::catalog::explain;
 use crate::node::server::Server;
-use crate::node::standby::{Mark, Message};
+use crate::node::standby::{Mark, Message, copied_users, is_protected};
 use crate::state::acl::DEFAULT;
 use crate::state::feed::cursor::Signer;
 use crate::state::replicas::link::{End, Milestone};
@@ -17,8 +19,6 @@ use crate::state::replicas::link::{End, Milestone};
 const HEARTBEAT_MS: u64 = if cfg!(test) { 20 } else { 1000 };
 /// How often a follower asks its leader whether it is up to date.
 const BARRIER_INTERVAL_MS: u64 = 100;
-/// A node that is cut off for this long drops its standby, which may find a better one.
-const MAX_STALENESS_MS: u64 = 10_000;
 
 /// All times are by [`steady_ms`].
 pub(crate) struct Marker {
@@ -34,24 +34,6 @@ pub(crate) struct Marker {
     marked: u64,
     marked_ms: u64,
     users_version: Option<u64>,
-}
-
-/// This node has all that was committed at the returned time; 0 if none is known.
-///
-/// # Errors
-/// It has been out of date for too long since `began_ms`.
-pub(super) fn fresh_at_ms(server: &Server, began_ms: u64, asks_leader: bool) -> Result<u64, End> {
-    let now_ms = steady_ms();
-    if server.is_sole_leader() {
-        return Ok(now_ms);
-    } else if asks_leader {
-        server.engine().read_barrier(None);
-    }
-    let fresh_ms = server.engine().staleness_ms().map_or(0, |it| now_ms.saturating_sub(it));
-    match now_ms - fresh_ms.max(began_ms) {
-        ..MAX_STALENESS_MS => Ok(fresh_ms),
-        _ => Err(End::Closed("this node is not up to date with a leader".into())),
-    }
 }
 
 impl Marker {
@@ -81,7 +63,7 @@ impl Marker {
         }
         self.measure(&server, progress.address)?;
         self.pin.step(&server, out.pipe.link.acked().unwrap_or(0));
-        let users = self.changed_users(&server);
+        let users = self.changed_users(&server)?;
         let sent_ms = steady_ms();
         let is_due = progress.offset > self.marked || sent_ms >= self.marked_ms + HEARTBEAT_MS;
         if !is_due && users.is_none() {
@@ -120,12 +102,14 @@ impl Marker {
     }
 
     /// They are read from memory, because a single server does not log its users.
-    fn changed_users(&mut self, server: &Server) -> Option<Message<'static>> {
+    fn changed_users(&mut self, server: &Server) -> Result<Option<Message<'static>>, End> {
         let version = server.acl().version();
-        (self.users_version.replace(version) != Some(version)).then(|| {
-            let accounts = server.acl().users().into_iter().filter(|it| it.name() != DEFAULT);
-            let users = accounts.map(|it| (it.name().to_vec(), it.user().rules())).collect();
-            Message::Users { needs_login: server.needs_login(), users }
-        })
+        if self.users_version.replace(version) == Some(version) {
+            return Ok(None);
+        }
+        let accounts = server.acl().users().into_iter().filter(|it| it.name() != DEFAULT);
+        let users = accounts.map(|it| (it.name().to_vec(), it.user().rules())).collect();
+        let inherited = copied_users(server).map_err(|fault| End::Closed(explain(fault)))?;
+        Ok(Some(Message::Users { needs_login: is_protected(server), users, inherited }))
     }
 }

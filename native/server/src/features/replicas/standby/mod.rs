@@ -15,7 +15,7 @@ use super::pipe::{CHECK_INTERVAL, Pipe};
 use crate::base::clock::steady_ms;
 use crate::node::context::Fault;
 use crate::node::server::Server;
-use crate::node::standby::{Greeting, Message, OPTION, is_copied};
+use crate::node::standby::{Greeting, Message, OPTION, is_copied, is_protected};
 use crate::state::feed::cursor::Signer;
 use crate::state::replicas::link::{End, Part};
 pub(super) use marks::Marker;
@@ -34,7 +34,7 @@ pub(crate) fn greet(server: &Server, name: &[u8]) -> Result<String, Fault> {
     let greeting = Greeting {
         history: format!("{}{:016x}", super::history(server.engine()), record.epoch),
         databases: server.databases(),
-        needs_login: server.needs_login(),
+        needs_login: is_protected(server),
         is_sharded: record.is_sharded(),
         has_source: server.engine().has_source(),
         sent_ms: steady_ms(),
@@ -56,11 +56,7 @@ pub(crate) fn position_of(server: &Server, cursor: &[u8]) -> Result<Position, Fa
 
 /// Answers a standby's PSYNC, once it is known whether the log continues at `position`.
 pub(super) fn continue_at(pipe: &Pipe, position: Position) -> Result<Position, End> {
-    // A follower that lags must not be taken for an older copy.
-    let began_ms = steady_ms();
-    while marks::fresh_at_ms(&*pipe.server()?, began_ms, true)? < began_ms {
-        thread::sleep(CHECK_INTERVAL);
-    }
+    pipe.await_current()?;
     let engine = pipe.check()?;
     let reader = engine.read_changes(position.clone(), None, true);
     let error = match reader.and_then(|mut reader| reader.read().map(drop)) {

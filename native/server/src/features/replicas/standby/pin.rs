@@ -1,16 +1,13 @@
 //! Keeps the log for a standby that is away, with a named consumer of the change feed.
 //!
-//! That is replicated, so the next leader keeps the log too, and `feed-retention` bounds it. The
-//! consumer is set by its command, which a follower forwards.
+//! That is replicated, so the next leader keeps the log too, and `feed-retention` bounds it.
 
 use ferric_engine::Lsn;
 
 use crate::base::clock::steady_ms;
-use crate::base::progress::Next;
+use crate::features::replicas::consumer::Caller;
 use crate::node::server::Server;
-use crate::node::session::Session;
-use crate::state::clients::{Peer, Transport};
-use crate::state::replicaof::shown;
+use crate::node::standby::CONSUMER_PREFIX;
 
 /// Whole segments are kept, so within one the consumer is only renewed, in case it was deleted.
 const RENEWAL_INTERVAL_MS: u64 = 60_000;
@@ -30,12 +27,12 @@ pub(super) struct Pin {
 struct Update {
     offset: u64,
     cursor: Vec<u8>,
-    session: Option<Session>,
+    caller: Caller,
 }
 
 impl Pin {
     pub(super) fn new(name: &str) -> Pin {
-        let consumer = format!("standby:{name}");
+        let consumer = format!("{CONSUMER_PREFIX}{name}");
         Pin { consumer, segment: None, due_ms: 0, update: None, warning: String::new() }
     }
 
@@ -44,43 +41,23 @@ impl Pin {
         let segment = server.engine().enter(0).segment_start(address);
         if self.update.is_none() && (segment != self.segment || steady_ms() >= self.due_ms) {
             self.segment = segment;
-            self.update = Some(Update { offset, cursor, session: None });
+            self.update = Some(Update { offset, cursor, caller: Caller::default() });
         }
     }
 
     /// Advances an update without waiting for it.
     pub(super) fn step(&mut self, server: &Server, acked: u64) {
         let update = self.update.as_mut().filter(|it| it.offset <= acked);
-        let Some(reply) = update.and_then(|it| it.poll(server, &self.consumer)) else { return };
+        let name = self.consumer.as_bytes();
+        let outcome = update.and_then(|it| it.caller.poll(server, [b"SET", name, &it.cursor]));
+        let Some(outcome) = outcome else { return };
         self.update = None;
-        if reply.starts_with(b"+") {
+        if let Err(error) = outcome {
+            self.warning = format!("the source cannot keep its log for an outage: {error}");
+            self.due_ms = steady_ms() + RETRY_INTERVAL_MS;
+        } else {
             self.warning.clear();
             self.due_ms = steady_ms() + RENEWAL_INTERVAL_MS;
-        } else {
-            self.warning =
-                format!("the source cannot keep its log for an outage: {}", shown(&reply));
-            self.due_ms = steady_ms() + RETRY_INTERVAL_MS;
         }
-    }
-}
-
-impl Update {
-    /// Returns the command's reply once it has one.
-    fn poll(&mut self, server: &Server, consumer: &str) -> Option<Vec<u8>> {
-        let transport = Transport::Embedded;
-        let peer =
-            Peer { address: consumer.into(), local: String::new(), transport, loopback: true };
-        let session = match self.session.take().map_or_else(|| server.connect(peer), Ok) {
-            Ok(session) => self.session.insert(session),
-            Err(reply) => return Some(reply.into()),
-        };
-        session.group = Some(server.groups().routes.load().record.id);
-        let args = [&b"FERRICSTORE.CONSUMER"[..], b"SET", consumer.as_bytes(), &self.cursor];
-        let mut reply = Vec::new();
-        let progress = server.call(session, &args, &mut reply, true);
-        if progress.next == Next::Cold {
-            server.engine().fetch(progress.missing, Box::new(|| ()));
-        }
-        (progress.next == Next::Read || session.is_closing()).then_some(reply)
     }
 }

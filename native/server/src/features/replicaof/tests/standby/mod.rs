@@ -205,17 +205,42 @@ fn the_log_is_kept_for_an_absent_standby_through_restarts_up_to_the_retention() 
     assert_eq!(standby.run("REPLICAOF NO ONE, ONCE id 3600 INCR n"), ":5\r\n");
 }
 
+fn restored_from(rig: &Rig, listener: TcpListener) -> Rig {
+    let (sender, done) = mpsc::channel();
+    let notify = Box::new(move |outcome: Result<_, _>| _ = sender.send(outcome.is_ok()));
+    rig.server.engine().backup("/backup".as_ref(), Vec::new(), notify);
+    assert_eq!(recv_timeout(&done, TIMEOUT), Ok(true));
+    Rig::open_at("/backup", rig.disk.snapshot(), listener)
+}
+
+#[test]
+fn a_restored_or_salvaged_standby_does_not_continue_at_its_cursor() {
+    let (source, standby, _) = pair("SET k 1", "PING");
+    let restored = restored_from(&standby, standby.listener.try_clone().expect("a socket"));
+    standby.run(PROMOTE);
+    restored.run(RESUME);
+    assert_stops(&restored, "may lack writes");
+    restored.run(RESYNC);
+    pass(&source, &restored, "PING");
+}
+
+#[test]
+fn a_resync_during_an_outage_does_not_copy_another_store() {
+    let (_source, standby, address) = pair("SET k 1", "PING");
+    address.cut(&standby);
+    standby.run(RESYNC);
+    let empty = Rig::new();
+    address.lead_to(&empty);
+    assert_stops(&standby, "another store");
+    assert_eq!(standby.run("REPLICAOF NO ONE, INCR k"), ":2\r\n");
+}
+
 #[test]
 fn a_source_that_returns_empty_or_older_overwrites_nothing() {
     let (source, standby, address) = pair("SET k old", "PING");
     let older = on(source.disk.snapshot());
     let diverged = on(source.disk.snapshot());
-    let (sender, done) = mpsc::channel();
-    let notify = Box::new(move |outcome: Result<_, _>| _ = sender.send(outcome.is_ok()));
-    older.server.engine().backup("/backup".as_ref(), Vec::new(), notify);
-    assert_eq!(recv_timeout(&done, TIMEOUT), Ok(true));
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let restored = Rig::open_at("/backup", older.disk.snapshot(), listener);
+    let restored = restored_from(&older, TcpListener::bind("127.0.0.1:0").expect("a port"));
     pass(&source, &standby, "SET k new");
     (0..30).for_each(|_| succeed(&diverged, "SET k odd"));
     let empty = Rig::new();
@@ -298,6 +323,49 @@ fn a_protected_source_is_not_copied_into_an_open_standby() {
     assert_eq!(standby.run("DBSIZE"), ":0\r\n");
     standby.run("FERRICSTORE.FOLLOW RESUME SKIP password");
     standby.until(|it| it.data == Data::Copy && it.marked.warning.contains("needs a login"));
+}
+
+#[test]
+fn an_open_standby_does_not_continue_with_a_source_whose_default_user_is_restricted() {
+    let (source, standby, _) = pair("PING", "PING");
+    for rules in ["-@read", "+@all resetkeys ~public:*"] {
+        succeed(&source, &format!("ACL SETUSER default {rules}"));
+        standby.run(RESUME);
+        assert_eq!(standby.until_stopped().blocked_by, "password");
+    }
+}
+
+#[test]
+fn a_standby_refuses_to_forget_its_sources_ids() {
+    let (_source, standby, _) = pair("ONCE id 3600 INCR n", "PING");
+    assert_eq!(standby.run("FERRICSTORE.ONCE FLUSH"), READ_ONLY);
+    assert_eq!(standby.run("REPLICAOF NO ONE, ONCE id 3600 INCR n"), ":1\r\n");
+}
+
+#[test]
+fn a_deleted_user_that_comes_back_on_the_standby_is_deleted_again() {
+    let create = "ACL SETUSER gone on >1";
+    let (source, standby, _) = pair(create, "PING");
+    pass(&source, &standby, "ACL DELUSER gone");
+    let standby = standby.restarted();
+    succeed(&standby, create);
+    wait_until!(!standby.run("ACL USERS").contains("gone"));
+}
+
+#[test]
+fn failing_back_brings_back_no_password_user_or_consumer() {
+    let (old, new, _) = pair("ACL SETUSER app on >1; ACL SETUSER gone on >1", "PING");
+    wait_until!(old.run("FERRICSTORE.CONSUMER LIST").contains("standby:"));
+    succeed(&new, "REPLICAOF NO ONE; ACL SETUSER app <1 >2; ACL DELUSER gone");
+    succeed(&old, "ACL SETUSER own on >1");
+    Address::of(&old, &new);
+    old.follow("FERRICSTORE.FOLLOW START", "REPLACE");
+    pass(&new, &old, "PING");
+    succeed(&old, "AUTH app 2; AUTH own 1");
+    for login in ["AUTH app 1", "AUTH gone 1"] {
+        assert!(old.run(login).starts_with("-WRONGPASS"), "{login}");
+    }
+    assert_eq!(old.run("FERRICSTORE.CONSUMER LIST"), "*0\r\n");
 }
 
 #[test]

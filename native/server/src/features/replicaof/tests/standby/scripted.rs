@@ -124,3 +124,12 @@ fn a_wrong_clock_is_no_lag_but_a_promotion_needs_force() {
     assert!(rig.run(PROMOTE).contains("expire early"));
     assert_eq!(rig.run("FERRICSTORE.FOLLOW STOP FORCE, INCR k0"), ":2\r\n");
 }
+
+#[test]
+fn a_clock_that_is_set_back_does_not_hide_the_lag() {
+    let (rig, _source) = standby();
+    let mut view = rig.server.node.migration.view.lock();
+    view.records.as_mut().expect("a standby").position.marked.current_at_ms += 2 * HOUR_MS;
+    drop(view);
+    assert!(rig.until(|_| true).lag_ms > HOUR_MS);
+}

@@ -1,0 +1,55 @@
+//! Stores a link's progress with FERRICSTORE.CONSUMER, which a follower forwards to its leader.
+
+use ferric_engine::Lsn;
+
+use crate::base::progress::Next;
+use crate::node::server::Server;
+use crate::node::session::Session;
+use crate::state::clients::{Peer, Transport};
+use crate::state::replicaof::shown;
+
+/// Runs one command at a time, without waiting for it.
+#[derive(Default)]
+pub(super) struct Caller {
+    session: Option<Session>,
+    /// The command has succeeded, and is committed with the log below this position.
+    written: Option<Lsn>,
+}
+
+impl Caller {
+    /// Must be repeated with the same arguments until it returns the outcome.
+    pub(super) fn poll(&mut self, server: &Server, args: [&[u8]; 3]) -> Option<Result<(), String>> {
+        if self.written.is_none() {
+            match self.call(server, args)? {
+                Ok(written) => self.written = Some(written),
+                Err(error) => {
+                    self.session = None;
+                    return Some(Err(error));
+                }
+            }
+        }
+        self.written.take_if(|it| server.engine().is_durable(*it)).map(|_| Ok(()))
+    }
+
+    fn call(&mut self, server: &Server, args: [&[u8]; 3]) -> Option<Result<Lsn, String>> {
+        let connect = || {
+            let address = "replication".into();
+            let transport = Transport::Embedded;
+            server.connect(Peer { address, local: String::new(), transport, loopback: true })
+        };
+        let session = match self.session.take().map_or_else(connect, Ok) {
+            Ok(session) => self.session.insert(session),
+            Err(reply) => return Some(Err(shown(reply.as_bytes()))),
+        };
+        session.group = Some(server.groups().routes.load().record.id);
+        let [action, name, value] = args;
+        let mut reply = Vec::new();
+        let progress =
+            server.call(session, &[b"FERRICSTORE.CONSUMER", action, name, value], &mut reply, true);
+        if progress.next == Next::Cold {
+            server.engine().fetch(progress.missing, Box::new(|| ()));
+        }
+        let outcome = if reply.starts_with(b"+") { Ok(progress.wait) } else { Err(shown(&reply)) };
+        (progress.next == Next::Read || session.is_closing()).then_some(outcome)
+    }
+}
