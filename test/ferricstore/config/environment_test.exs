@@ -108,6 +108,11 @@ defmodule FerricStore.Config.EnvironmentTest do
                {"sentinel-tls", "no"},
                {"sentinel-masters", "mymaster"},
                {"tls-replication", "no"},
+               {"serve-replicas", "no"},
+               {"serve-replicas-target", "auto"},
+               {"serve-replicas-modules", "no"},
+               {"serve-replicas-databases", "16"},
+               {"serve-replicas-max-lag", "1073741824"},
                {"spread-clients", "auto"},
                {"save-rdb", "no"},
                {"dbfilename", "dump.rdb"}
@@ -232,6 +237,11 @@ defmodule FerricStore.Config.EnvironmentTest do
                {"sentinel-tls", "no"},
                {"sentinel-masters", "mymaster"},
                {"tls-replication", "no"},
+               {"serve-replicas", "no"},
+               {"serve-replicas-target", "auto"},
+               {"serve-replicas-modules", "no"},
+               {"serve-replicas-databases", "16"},
+               {"serve-replicas-max-lag", "1073741824"},
                {"spread-clients", "auto"},
                {"save-rdb", "no"},
                {"dbfilename", "dump.rdb"}
