@@ -273,7 +273,7 @@ class Run:
         self.expect_stop(replica, "another store")
         replica.client().pipeline([("REPLICAOF", "NO", "ONE"), ("REPLICAOF", HOST, node.port)])
         replica.catch_up()
-        expect("keys after the operator has agreed", replica.client()("DBSIZE"), 0)
+        expect("keys after the operator has allowed it", replica.client()("DBSIZE"), 0)
 
     def before_split(self) -> tuple[Server, Server]:
         """A cluster of one node, and a node for its second group."""
