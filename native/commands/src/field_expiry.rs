@@ -42,8 +42,9 @@ const RETRY_MS: u64 = 500;
 /// The same delay after pages have been requested from the disk.
 const FETCH_MS: u64 = 1;
 
-/// How often the background fetches a hash that is evicted again, before it retries later.
-const MAX_FETCHES: u32 = 8;
+/// The background's fetches for one removal, before it retries later. Without memory to read ahead,
+/// the page of each field takes one.
+const MAX_FETCHES: u32 = 128;
 
 /// The background leaves a hash to the executor's calls for this long after it is due.
 const BACKGROUND_DELAY_MS: u64 = 1000;
@@ -228,7 +229,8 @@ impl FieldExpiry {
         let (now_ms, mut fetches) = (access.now_ms(), 0);
         let outcome = loop {
             match remove_expired_fields(self, access, (database, &key), shards, events, caller) {
-                Err(Fault::Rerun(Rerun::Cold))
+                // One working set keeps all pages, or in a small cache each could displace another.
+                Err(Fault::Rerun(Rerun::Cold | Rerun::Waiting))
                     if caller == Caller::Background && fetches < MAX_FETCHES =>
                 {
                     access.wait_for_missing(fetches);
