@@ -1,6 +1,6 @@
 //! The threads that have waited for a while for keys that transactions hold.
 //!
-//! A released key goes to whoever comes first, and transactions that overlap in time may never
+//! The first thread to ask gets a released key, and transactions that overlap in time may never
 //! leave a whole shard free. So a new transaction lets the threads in this queue go first.
 
 use std::collections::BTreeMap;
