@@ -51,6 +51,8 @@ pub struct Hello {
     pub name: String,
     /// Its Raft ID.
     pub node: u64,
+    /// Drawn at each start, so it differs between a node and its copy. Release 0.3.0 sends none: 0.
+    pub process: u64,
     /// Its cluster's ID, or 0 if it is blank.
     pub cluster: u128,
     /// The fixed members of a cluster that is not finalized.
@@ -96,6 +98,7 @@ impl Hello {
         let text = json!({
             "name": self.name,
             "node": self.node,
+            "process": self.process,
             "cluster": format!("{:032x}", self.cluster),
             "members": self.members,
             "nodes": self.nodes,
@@ -129,6 +132,7 @@ impl Hello {
         let hello = Hello {
             name: word("name")?,
             node: value.get("node")?.as_u64()?,
+            process: number("process").unwrap_or(0),
             cluster: u128::from_str_radix(&word("cluster")?, 16).ok()?,
             members: list("members")?.iter().map(Value::as_u64).collect::<Option<_>>()?,
             nodes: names.collect::<Option<_>>()?,
@@ -158,6 +162,7 @@ mod tests {
         Hello {
             name: name.into(),
             node: u64::MAX,
+            process: 5,
             cluster: 7 << 100,
             members: vec![1, u64::MAX],
             nodes: vec!["a".into(), "b".into()],

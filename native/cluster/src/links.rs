@@ -16,7 +16,7 @@ use crate::handshake::{Handshake, refused};
 use crate::hello::{Hello, Purpose};
 use crate::machine::Peer;
 use crate::platform;
-use crate::shared::Shared;
+use crate::shared::{Dialed, Shared};
 use crate::stream::Stream;
 
 /// Queue capacity of one connection. Further messages are dropped; Raft resends those it needs.
@@ -203,6 +203,12 @@ pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<
 }
 
 fn open(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<Connection> {
+    dial(shared, peer, purpose).inspect_err(|_| {
+        shared.dialed.lock().remove(&peer.name);
+    })
+}
+
+fn dial(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<Connection> {
     // Resolved on every attempt, because a node that has moved has a new address.
     let addresses = shared.resolver.resolve(&peer.address)?;
     let mut outcome = Err(Error::from(ErrorKind::NotFound));
@@ -214,7 +220,7 @@ fn open(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<Connection> {
     }
     let socket = outcome?;
     platform::set_unacknowledged_timeout(&socket, UNACKNOWLEDGED_TIMEOUT)?;
-    let own = shared.own.read().clone();
+    let own = shared.hello();
     let mut handshake = Handshake::begin(socket, &shared.secret, true, shared.plaintext())?;
     own.send(&mut handshake, purpose)?;
     let (hello, _) = Hello::receive(&mut handshake).map_err(|error| match error.kind() {
@@ -234,6 +240,8 @@ fn open(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<Connection> {
     } else {
         Err(refused("it belongs to another cluster"))
     };
+    let dialed = Dialed { address: peer.address.clone(), node: hello.node, process: hello.process };
+    shared.dialed.lock().insert(peer.name.clone(), dialed);
     let takes_histories = hello.history.is_some();
     if purpose != Purpose::Group {
         shared.notify(Event::HandshakeDone(Box::new(hello)));

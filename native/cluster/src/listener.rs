@@ -14,11 +14,12 @@ use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 use crate::backlog::Backlog;
 use crate::channel::Channel;
 use crate::event::{Event, Received};
-use crate::handshake::Handshake;
+use crate::handshake::{Handshake, refused};
 use crate::hello::{Hello, Purpose};
+use crate::machine::Peer;
 use crate::shared::Shared;
 use crate::stream::Stream;
-use crate::{request, snapshot_transfer};
+use crate::{links, request, snapshot_transfer};
 
 /// Interval between checks whether the node has stopped.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -92,11 +93,15 @@ fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
     socket.set_nonblocking(false)?;
     SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
     let node = Shared::if_running(shared).ok_or(ErrorKind::NotConnected)?;
-    let own = node.own.read().clone();
+    let own = node.hello();
     let mut handshake = Handshake::begin(socket, &node.secret, false, node.plaintext())?;
     let (hello, purpose) = Hello::receive(&mut handshake)?;
     own.send(&mut handshake, Purpose::Control)?;
     let mut stream = handshake.finish();
+    // A request displaces no connection, and the check itself is made with one.
+    if purpose != Purpose::Request {
+        refuse_copy(&node, &hello)?;
+    }
     let is_member = own.cluster != 0 && hello.cluster == own.cluster;
     let is_admitted = is_member || purpose.admits(own.cluster);
     let (name, key) = (hello.name.clone(), (hello.node, purpose));
@@ -106,6 +111,8 @@ fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
     // leader's heartbeats reveal.
     if purpose == Purpose::Group {
         // The state machine has nothing to learn from another group.
+    } else if purpose == Purpose::Request && node.other_process(&hello).is_some() {
+        // It may be a copy. A node that has restarted also says hello on its other connections.
     } else if !is_member && node.connected.lock().contains(&name) {
         node.warnings.warn(&format!(
             "ignored a node that is named {name} but is no member, because the connection to that \
@@ -144,6 +151,22 @@ fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
         node.notify(Event::Disconnected(key.0));
     }
     outcome
+}
+
+/// Refuses a second process with a running node's identity, whose connections it would displace.
+fn refuse_copy(node: &Shared, hello: &Hello) -> Result<()> {
+    let Some(address) = node.other_process(hello) else { return Ok(()) };
+    let peer = Peer { name: hello.name.clone(), address };
+    // The node may have restarted. Only a new handshake tells: an idle connection stays open when
+    // its peer loses power.
+    if links::connect(node, &peer, Purpose::Request).is_ok() && node.other_process(hello).is_some()
+    {
+        let Peer { name, address } = peer;
+        return Err(refused(&format!(
+            "it is a copy of {name}, which is running at {address}; stop the copy"
+        )));
+    }
+    Ok(())
 }
 
 /// Passes on a member's Raft messages for as long as its connection `is_wanted`.

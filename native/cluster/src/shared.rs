@@ -30,6 +30,13 @@ pub(crate) enum Input {
     Stop,
 }
 
+/// Who has answered at a peer's address.
+pub(crate) struct Dialed {
+    pub address: String,
+    pub node: u64,
+    pub process: u64,
+}
+
 pub(crate) struct Shared {
     pub published: Arc<PublishedState>,
     inputs: Sender<Input>,
@@ -48,6 +55,10 @@ pub(crate) struct Shared {
     pub incoming: Mutex<HashMap<(u64, Purpose), u64>>,
     /// The names of the peers to which a control connection is open, once for each.
     pub connected: Mutex<Vec<String>>,
+    /// One entry for each name that this node has dialed, unless the last attempt failed.
+    pub dialed: Mutex<HashMap<String, Dialed>>,
+    /// See [`Hello::process`].
+    process: u64,
     read_index: bool,
     is_stopped: AtomicBool,
 }
@@ -68,6 +79,8 @@ impl Shared {
             backlog: Arc::default(),
             incoming: Mutex::default(),
             connected: Mutex::default(),
+            dialed: Mutex::default(),
+            process: fastrand::u64(1..),
             read_index: settings.read_index,
             is_stopped: AtomicBool::new(false),
         }
@@ -82,6 +95,18 @@ impl Shared {
     pub(crate) fn stop(&self) {
         self.is_stopped.store(true, Ordering::Relaxed);
         self.send(Input::Stop);
+    }
+
+    /// This node's hello message.
+    pub(crate) fn hello(&self) -> Hello {
+        Hello { process: self.process, ..self.own.read().clone() }
+    }
+
+    /// The address at which another process has last answered as the sender of `hello`.
+    pub(crate) fn other_process(&self, hello: &Hello) -> Option<String> {
+        let dialed = self.dialed.lock();
+        let known = dialed.get(&hello.name).filter(|it| it.node == hello.node)?;
+        (hello.process != 0 && hello.process != known.process).then(|| known.address.clone())
     }
 
     /// Only a node of the previous release needs plaintext, and a finalized cluster has none.

@@ -343,3 +343,20 @@ fn a_leader_that_skips_a_frame_reports_it_and_rejoins() {
     (0..3).for_each(|n| cluster.await_ready_with(n, b"later"));
     cluster.stop();
 }
+
+#[test]
+fn a_copy_of_a_running_node_is_refused_and_logged() {
+    warnings();
+    let cluster = Cluster::new();
+    let [_, original, _] = cluster.roles();
+    let disk = cluster.disks[original].copy_of_files();
+    let mut elsewhere = cluster.ports.clone();
+    let port = std::mem::replace(&mut elsewhere[original], ports(1)[0]);
+    let copy = Member::start(original, &elsewhere, &disk);
+    let refusal = format!("it is a copy of node-{original}, which is running at 127.0.0.1:{port}");
+    wait_for(&refusal, || warnings().into_iter().find(|line| line.contains(&refusal)));
+    put(&cluster.members, b"later", b"1");
+    cluster.await_ready_with(original, b"later");
+    copy.kill(&disk);
+    cluster.stop();
+}
