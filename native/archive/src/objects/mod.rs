@@ -132,13 +132,16 @@ impl Archive {
     }
 
     /// Assigns the archive to the store with this identity. Fails if it belongs to another store.
-    pub(crate) fn adopt(&self, identity: &[u8]) -> Result<()> {
+    ///
+    /// The folder of a `group` other than 0 accepts any store. After a restore to before that
+    /// group, the next new group gets the same ID, but another identity.
+    pub(crate) fn adopt(&self, identity: &[u8], group: u16) -> Result<()> {
         let mut found = self.identity()?;
         if found.is_none() {
             create(&*self.bucket, IDENTITY, Encoder::new(IDENTITY_MAGIC).bytes(identity).finish())?;
             found = self.identity()?;
         }
-        if found.is_none_or(|found| found == identity) {
+        if group != 0 || found.is_none_or(|found| found == identity) {
             return Ok(());
         }
         Err(Error::Foreign(

@@ -147,6 +147,17 @@ impl Coordinator {
         self.shared.settings.node.is_some()
     }
 
+    /// Whether this is a follower that no leader has confirmed lately. Asks for a confirmation,
+    /// which the next poll sees.
+    fn is_leaderless(&self) -> Result<bool> {
+        let engine = self.shared.engine()?;
+        if !engine.follows() {
+            return Ok(false);
+        }
+        engine.read_barrier(None);
+        Ok(engine.staleness_ms().is_none_or(|ms| ms > 2 * POLL_INTERVAL_MS))
+    }
+
     /// Whether the last record makes this server the owner, with this timeline.
     fn is_named(&self, timeline: Timeline, history: Timeline) -> bool {
         let Some(owner) = self.owner().filter(|it| it.current.timeline == timeline) else {
@@ -189,6 +200,12 @@ impl Coordinator {
             return self.leave(history, timeline).map(|()| true);
         }
         if self.is_named(timeline, history) && (role != Role::Unknown || is_recognized) {
+            // A node that a forced recovery has left behind must not keep the archive from the
+            // recovered cluster. Silence is safe, because this node's lease runs out.
+            let is_challenged = self.owner().is_some_and(|it| it.liveness == Liveness::Challenged);
+            if is_challenged && !wants_takeover && self.is_leaderless()? {
+                return Ok(false);
+            }
             self.answer()?;
             if !self.is_named(timeline, history) {
                 return Ok(true);
@@ -246,7 +263,7 @@ impl Coordinator {
         if !self.is_probed {
             self.probe()?;
         }
-        shared.archive.adopt(&identity)?;
+        shared.archive.adopt(&identity, shared.settings.group)?;
         (self.search, self.challenge) = (None, None);
         let marked = ArchiveMarker::read(&shared.marker)?;
         let (saved, is_copy) = marked.unwrap_or_default();

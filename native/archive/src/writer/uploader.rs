@@ -147,7 +147,7 @@ impl Uploader {
     fn connect(&self, folder: Folder, assignment: u64) -> Result<Session> {
         let shared = &*self.shared;
         let identity = shared.engine_of(&folder)?.identity().to_bytes();
-        shared.archive.adopt(&identity)?;
+        shared.archive.adopt(&identity, shared.settings.group)?;
         let newest_epoch = folder.newest_epoch()?;
         let (node, engine) = (shared.settings.node.as_deref(), shared.engine_of(&folder)?);
         let committed = engine.committed().frame;

@@ -1,7 +1,7 @@
 //! Nodes that stand by, take over, receive snapshots and are recovered by force.
 
-use ferric_archive::Phase;
 use ferric_archive::restore::{Target, histories};
+use ferric_archive::{Phase, Role};
 use ferric_engine::history::Timeline;
 
 use crate::world::{World, archived};
@@ -86,6 +86,21 @@ fn a_forced_recovery_begins_a_timeline_and_the_old_one_keeps_the_lost_writes() {
         let old = world.restore_while(Target::Latest, Some(Timeline(0)), |_| {});
         assert_eq!(old.expect("restored").1, lost);
     }
+}
+
+#[test]
+fn a_node_without_a_leader_does_not_keep_the_archive_from_a_recovered_cluster() {
+    let mut world = World::cluster(1);
+    world.work(2);
+    let mut world = archived(world);
+    let stale = world.servers.remove(2);
+    world.recover(1);
+    world.servers.push(stale);
+    world.cut_off = Some(1);
+    world.write(0, 2, Some((3, 10)));
+    world.run_until_archived(0);
+    assert_eq!(world.servers[0].archiver.status().role, Role::Owner);
+    assert_eq!(world.restore(Target::Latest), Ok(world.state(0)));
 }
 
 #[test]
