@@ -16,7 +16,7 @@ defmodule FerricStore.Cluster do
 
   use GenServer
   require Logger
-  alias FerricStore.Cluster.{Groups, Membership, Recovery, Report, Split}
+  alias FerricStore.Cluster.{ClockSkew, Groups, Membership, Recovery, Report, Split}
   alias FerricStore.{Native, Store}
 
   @typedoc "A node's role. It is `:blank` before bootstrap and `:seeking` while no leader is known."
@@ -30,6 +30,9 @@ defmodule FerricStore.Cluster do
 
   # Between two lines that say what a node without a cluster waits for, in milliseconds.
   @patience 1_000
+
+  # How long a stopping leader tries a successor that it has chosen, in milliseconds.
+  @successor_timeout 2_000
 
   @conditions {__MODULE__, :conditions}
   # The native node until it has been stopped, which may be after this process has ended.
@@ -84,7 +87,20 @@ defmodule FerricStore.Cluster do
 
   @doc "Transfers leadership if this node is the leader. Called before shutdown."
   @spec hand_over() :: boolean()
-  def hand_over, do: if(node = __MODULE__.node(), do: Native.cluster_hand_over(node), else: false)
+  def hand_over do
+    node = __MODULE__.node()
+    node != nil and (avoid_wrong_clocks(node) or Native.cluster_hand_over(node))
+  end
+
+  # The node's own choice of a successor ignores clocks.
+  defp avoid_wrong_clocks(node) do
+    with %{standing: :leader} = own <- Native.cluster_status(node),
+         {:ok, name} when name != nil <- ClockSkew.successor(own, nil) do
+      Membership.transfer_leader(name, force: true, timeout: @successor_timeout) == :ok
+    else
+      _no_preference -> false
+    end
+  end
 
   @doc "Formats `status/0` as text."
   @spec describe(map() | nil) :: String.t()
@@ -105,7 +121,10 @@ defmodule FerricStore.Cluster do
   @spec remove(String.t(), keyword()) :: outcome()
   defdelegate remove(name, options \\ []), to: Membership
 
-  @doc "Transfers leadership to the named member, or with `nil` to the most up-to-date one."
+  @doc """
+  Transfers leadership to the named member, or with `nil` to the most up-to-date one. A member whose
+  clock differs from both the leader's and the majority's needs `force: true`.
+  """
   @spec transfer_leader(String.t() | nil, keyword()) :: outcome()
   defdelegate transfer_leader(name \\ nil, options \\ []), to: Membership
 

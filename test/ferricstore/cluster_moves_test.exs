@@ -77,6 +77,15 @@ defmodule FerricStore.ClusterMovesTest do
     assert :ok = command(old, ~w(RENAME key:1 key:0))
   end
 
+  test "the leader of a removed group fails the leader check", %{old: old, new: new} = nodes do
+    probe = &call(&1, FerricStore.HTTP.HealthHandler, :check, [:leader, FerricStore, nil])
+    add_group(nodes)
+    wait_until(fn -> elem(probe.(new), 0) == 200 end)
+    assert {:ok, _output} = cluster(old, ~w(remove-group 1 --yes))
+    wait_until(fn -> elem(probe.(new), 2) =~ "group has been removed" end)
+    assert [{503, _, _}, {200, _, _}] = Enum.map([new, old], probe)
+  end
+
   test "a wrong command changes nothing, and names its cause", %{old: old} = nodes do
     add_group(nodes)
 

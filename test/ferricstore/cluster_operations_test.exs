@@ -1,6 +1,7 @@
 defmodule FerricStore.ClusterOperationsTest do
   # The decisions of the workflows. scripts/check lifecycle runs them on real nodes.
   use ExUnit.Case, async: true
+  alias FerricStore.Cluster.ClockSkew
   alias FerricStore.Cluster.{Commands, Membership, Reconciler, Recovery, Report, Split, SplitPlan}
 
   doctest FerricStore.Cluster.ClockSkew
@@ -91,6 +92,48 @@ defmodule FerricStore.ClusterOperationsTest do
     assert {:error, "a majority" <> _} = check(own, [{:ok, status("b", [])}, down])
     assert {:error, "the cluster has a leader" <> _} = check(%{own | leader: "b"}, [down, down])
     assert {:error, "this node has no data" <> _} = check(%{own | cluster: nil}, [down, down])
+  end
+
+  test "a node that a recovery has left behind is not recovered a second time" do
+    answers = [{:ok, status("b", cluster: "other", leader: "b")}, {:error, "refused"}]
+    assert {:error, "b is in another cluster" <> _ = advice} = check(status("a", []), answers)
+    text = Report.text(Report.overview(status("a", []), answers))
+    assert text =~ advice
+    refute text =~ "cluster recover"
+  end
+
+  test "a wrong cookie is not taken for a stopped node" do
+    rejected = {:error, "it rejected the handshake; check that FERRICSTORE_COOKIE is the same"}
+
+    for other <- [rejected, {:ok, status("b", leader: "b")}] do
+      assert [_ | _] = faults = Report.overview(status("a", []), [other, rejected]).faults
+      assert Enum.all?(faults, &(&1.remedy =~ "the same cookie"))
+    end
+  end
+
+  test "another node's advice names that node" do
+    copy = status("b", problem: "it is a copy; run `cluster accept-copy` here")
+    text = Report.text(Report.overview(status("a", []), [{:ok, copy}, {:error, "refused"}]))
+    assert text =~ "next: run `cluster accept-copy` on b"
+    refute text =~ "` here"
+  end
+
+  test "a successor's clock agrees with the leader's or the majority's" do
+    one_wrong = [{"b", 9_000}, {"c", 0}]
+    assert {:error, "the clock of b is 9 s ahead" <> _} = ClockSkew.choose(one_wrong, 3, "b")
+    assert ClockSkew.choose(one_wrong, 3, "c") == {:ok, "c"}
+    assert ClockSkew.choose(one_wrong, 3, nil) == {:ok, "c"}
+    assert ClockSkew.choose([{"b", 0}, {"c", 0}], 3, nil) == {:ok, nil}
+    assert ClockSkew.choose([{"b", -9_000}, {"c", -9_100}], 3, "b") == {:ok, "b"}
+    assert {:error, undecided} = ClockSkew.choose([{"b", 9_000}], 3, nil)
+    assert undecided =~ "transfer-leader b --force"
+  end
+
+  test "a leader whose clock differs from the majority's gets the blame" do
+    answers = for name <- ~w(b c), do: {:ok, status(name, leader: "a", clock_offset_ms: -9_000)}
+    overview = Report.overview(status("a", leader: "a", clock_offset_ms: 0), answers)
+    assert [%{node: "a", reason: "its clock is 9 s ahead of the majority's"}] = overview.faults
+    refute Report.table(overview) =~ "behind"
   end
 
   test "recovery is allowed when a membership change has lost the previous majority" do

@@ -12,6 +12,7 @@ defmodule FerricStore.Cluster.ClockSkew do
   # In milliseconds.
   @interval 5_000
   @tolerance 2_000
+  @reading_timeout 1_000
 
   @doc false
   @spec start_link(term()) :: GenServer.on_start()
@@ -43,10 +44,14 @@ defmodule FerricStore.Cluster.ClockSkew do
       iex> FerricStore.Cluster.ClockSkew.describe(300)
       nil
   """
-  @spec describe(integer() | nil) :: String.t() | nil
-  def describe(offset) when offset == nil or abs(offset) < @tolerance, do: nil
-  def describe(offset) when offset > 0, do: "#{div(offset, 1000)} s ahead of the leader's"
-  def describe(offset), do: "#{div(-offset, 1000)} s behind the leader's"
+  @spec describe(integer() | nil, String.t()) :: String.t() | nil
+  def describe(offset, other \\ "leader")
+  def describe(offset, _other) when offset == nil or abs(offset) < @tolerance, do: nil
+
+  def describe(offset, other) when offset > 0,
+    do: "#{div(offset, 1000)} s ahead of the #{other}'s"
+
+  def describe(offset, other), do: "#{div(-offset, 1000)} s behind the #{other}'s"
 
   @doc """
   On a leader: refuses a node that is about to lead if its clock differs, given its status and when
@@ -65,6 +70,61 @@ defmodule FerricStore.Cluster.ClockSkew do
     end
   end
 
+  @doc """
+  On the leader with this status: reads the other voters' clocks, and applies `choose/3`. It asks
+  them now, because what they have measured may refer to an earlier leader.
+  """
+  @spec successor(map(), String.t() | nil) :: {:ok, String.t() | nil} | {:error, String.t()}
+  def successor(leader, wanted) do
+    voters = for %{voter: true, name: name} <- leader.members, do: name
+    options = [timeout: @reading_timeout, on_timeout: :kill_task, max_concurrency: 4]
+
+    readings =
+      leader.peers
+      |> Enum.filter(&(&1.name in voters and &1.replica[:silent] == false))
+      |> Enum.sort_by(&{&1.replica.impaired or &1.replica.recovering, &1.replica.lag})
+      |> Task.async_stream(&{&1.name, offset_from(&1)}, options)
+
+    offsets = for {:ok, {name, offset}} when is_integer(offset) <- readings, do: {name, -offset}
+    choose(offsets, length(voters), wanted)
+  end
+
+  @doc """
+  Checks the `wanted` successor, or picks one, given the followers' offsets in order of preference.
+  Its clock must agree with the leader's or with a majority's. `nil` stands for any follower.
+  """
+  @spec choose([{String.t(), integer()}], non_neg_integer(), String.t() | nil) ::
+          {:ok, String.t() | nil} | {:error, String.t()}
+  def choose(offsets, voters, wanted) do
+    all = Enum.map(offsets, &elem(&1, 1))
+
+    offsets
+    |> Enum.filter(fn {name, _offset} -> wanted in [nil, name] end)
+    |> Enum.split_with(fn {_name, it} -> describe(it) == nil or majority?(it, all, voters) end)
+    |> case do
+      {_right, []} ->
+        {:ok, wanted}
+
+      {[{name, _offset} | _], _wrong} ->
+        {:ok, name}
+
+      {[], [{name, offset} | _]} ->
+        {:error,
+         "the clock of #{name} is #{describe(offset)}, which would shift every TTL; correct " <>
+           "it, or if it is the right one, run `cluster transfer-leader #{name} --force`"}
+    end
+  end
+
+  @doc "The offset on which a majority of the voters agree against their leader, if there is one."
+  @spec against_leader([integer()], non_neg_integer()) :: integer() | nil
+  def against_leader(offsets, voters) do
+    differing = Enum.filter(offsets, &describe/1)
+    Enum.find(differing, &majority?(&1, differing, voters))
+  end
+
+  defp majority?(offset, offsets, voters),
+    do: 2 * Enum.count(offsets, &(abs(&1 - offset) < @tolerance)) > voters
+
   @impl GenServer
   def init(nil) do
     :persistent_term.put(__MODULE__, 0)
@@ -74,8 +134,13 @@ defmodule FerricStore.Cluster.ClockSkew do
 
   @impl GenServer
   def handle_info(:compare, state) do
-    with offset when is_integer(offset) <- measure(Cluster.status()) do
-      log(describe(offset_ms()), describe(offset))
+    status = Cluster.status()
+
+    with offset when is_integer(offset) <- measure(status) do
+      if status.leader == status.name,
+        do: log_leading(describe(offset_ms(), "previous leader")),
+        else: log(describe(offset_ms()), describe(offset))
+
       :persistent_term.put(__MODULE__, offset)
     end
 
@@ -87,16 +152,23 @@ defmodule FerricStore.Cluster.ClockSkew do
 
   defp measure(%{name: name, leader: name}), do: 0
 
-  defp measure(%{peers: peers, leader: name}) do
+  defp measure(%{peers: peers, leader: name}),
+    do: with(%{} = leader <- Enum.find(peers, &(&1.name == name)), do: offset_from(leader))
+
+  defp measure(nil), do: nil
+
+  defp offset_from(peer) do
     asked = System.os_time(:millisecond)
 
     # Nodes of earlier releases do not report their clocks.
-    with %{} = leader <- Enum.find(peers, &(&1.name == name)),
-         {:ok, %{clock_ms: reading}} <- Peers.call(leader, :status),
+    with {:ok, %{clock_ms: reading}} <- Peers.call(peer, :status),
          do: offset(asked, reading, System.os_time(:millisecond))
   end
 
-  defp measure(nil), do: nil
+  defp log_leading(nil), do: :ok
+
+  defp log_leading(skew),
+    do: Logger.warning("this node now leads, and its clock was #{skew}; TTLs shift by that much")
 
   defp log(nil, skew) when skew != nil,
     do: Logger.warning("this node's clock is #{skew}; synchronize the clocks of all nodes")

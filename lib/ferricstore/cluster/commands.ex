@@ -14,6 +14,7 @@ defmodule FerricStore.Cluster.Commands do
     replace NAME                 replace a member that has lost its data
     remove NAME                  remove a member
     transfer-leader [NAME]       make another node the leader
+      [--force]
     strict [on|off]              show, or refuse, the commands that a split would refuse
     split NAME@HOST[:PORT]...    move half of this group's data to a new group of empty nodes
       [--slots RANGES] [--trim-rate KEYS_PER_SECOND] [--yes]
@@ -90,8 +91,11 @@ defmodule FerricStore.Cluster.Commands do
   defp change(["add", node]), do: {[:timeout], &Cluster.add(node, &1)}
   defp change(["replace", name]), do: {[:timeout], &Cluster.replace(name, &1)}
   defp change(["remove", name]), do: {[:timeout], &Cluster.remove(name, &1)}
-  defp change(["transfer-leader"]), do: {[:timeout], &Cluster.transfer_leader(nil, &1)}
-  defp change(["transfer-leader", name]), do: {[:timeout], &Cluster.transfer_leader(name, &1)}
+  defp change(["transfer-leader"]), do: {[:timeout, :force], &Cluster.transfer_leader(nil, &1)}
+
+  defp change(["transfer-leader", name]),
+    do: {[:timeout, :force], &Cluster.transfer_leader(name, &1)}
+
   defp change(["finalize"]), do: {[:timeout, :users_from], &Cluster.finalize/1}
   defp change(["bootstrap"]), do: {[:timeout], &Cluster.bootstrap/1}
   defp change(["recover"]), do: {[:force], &Cluster.recover/1}

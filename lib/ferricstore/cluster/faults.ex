@@ -1,10 +1,10 @@
 defmodule FerricStore.Cluster.Faults do
   @moduledoc "Lists what is wrong with a group and its nodes, and what the operator can do next."
 
-  alias FerricStore.Cluster.ClockSkew
-
   @typedoc "`node` is `nil` for a fault of a whole group. Scripts can rely on the `kind`."
   @type t :: %{kind: atom(), node: String.t() | nil, reason: String.t(), remedy: String.t()}
+
+  @same_cookie "give all nodes the same cookie, and restart those that had another"
 
   @doc "The kinds that `of_group/1` returns."
   @spec kinds() :: [atom()]
@@ -18,7 +18,7 @@ defmodule FerricStore.Cluster.Faults do
   def of_group(group) do
     of_nodes =
       for node <- group.nodes,
-          fault <- [availability(node, group) | warnings(node.status)],
+          fault <- [availability(node, group) | warnings(node)],
           fault != nil,
           do: %{fault | node: node.name}
 
@@ -41,6 +41,22 @@ defmodule FerricStore.Cluster.Faults do
   @spec new(atom(), String.t(), String.t()) :: t()
   def new(kind, reason, remedy), do: %{kind: kind, node: nil, reason: reason, remedy: remedy}
 
+  @doc "Rewrites a node's advice to run a command *here*, for a reader on any node."
+  @spec name_node(String.t(), String.t()) :: String.t()
+  def name_node(problem, name), do: String.replace(problem, "` here", "` on #{name}")
+
+  @doc "What to do instead of a forced recovery if a voter already serves another cluster."
+  @spec superseded([map()]) :: String.t() | nil
+  def superseded(nodes) do
+    with %{name: name} <- Enum.find(nodes, &(&1.voter and &1.foreign and &1.status.leader)) do
+      "#{name} is in another cluster that has a leader. If that one has replaced this one, " <>
+        "start this one's nodes with empty directories, and run `cluster add` for each on " <>
+        "#{name}. Otherwise stop #{name} first"
+    end
+  end
+
+  defp rejects_cookie?(node), do: node.status == nil and node.problem =~ "FERRICSTORE_COOKIE"
+
   defp leadership(%{leader: %{}}), do: nil
 
   defp leadership(%{nodes: nodes, voters: voters}) do
@@ -52,11 +68,17 @@ defmodule FerricStore.Cluster.Faults do
       Enum.any?(nodes, &(&1.role == :leader and &1.status == nil)) ->
         nil
 
+      Enum.any?(nodes, &(&1.voter and rejects_cookie?(&1))) ->
+        no_leader.(@same_cookie)
+
       running == [] ->
         no_leader.("start all its nodes; if it had data and that is lost, restore its backup")
 
       2 * length(running) > voters or Enum.any?(running, & &1.leader) ->
         no_leader.("wait for an election; if this lasts, check the network between the nodes")
+
+      advice = superseded(nodes) ->
+        no_leader.(advice)
 
       true ->
         no_leader.(
@@ -69,6 +91,7 @@ defmodule FerricStore.Cluster.Faults do
   defp availability(%{status: nil} = node, group) do
     remedy =
       cond do
+        rejects_cookie?(node) -> @same_cookie
         node.heard or node.role == :leader -> "check its version, and the network from here to it"
         group.leader == nil -> "start it, or restore its network"
         node.voter -> "start it; if its data is lost, #{replacement(node, group)}"
@@ -78,8 +101,8 @@ defmodule FerricStore.Cluster.Faults do
     new(:unreachable, node.problem, remedy)
   end
 
-  defp availability(%{status: %{wrong_data: text}}, _group) when text != nil,
-    do: explained(:wrong_data, text)
+  defp availability(%{status: %{wrong_data: text}} = node, _group) when text != nil,
+    do: explained(:wrong_data, name_node(text, node.name))
 
   defp availability(%{foreign: true, voter: true} = node, %{leader: %{}} = group),
     do: new(:wrong_data, node.problem, "mount its own volume, or #{replacement(node, group)}")
@@ -131,8 +154,7 @@ defmodule FerricStore.Cluster.Faults do
   # These commands act on the group of the node that runs them.
   defp run(command, group), do: "run `cluster #{command}` on #{group.leader.name}"
 
-  defp warnings(status) do
-    skew = ClockSkew.describe(status[:clock_offset_ms])
+  defp warnings(%{status: status, skew: skew}) do
     repair = "keep an intact node running, from which it repairs itself, and check its disk"
     salvage = ~s(follow "A node has diverged" in the cluster runbook)
 

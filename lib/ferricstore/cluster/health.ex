@@ -6,11 +6,12 @@ defmodule FerricStore.Cluster.Health do
   It asks no node itself. A status may be an earlier release's, and lack the newer fields.
   """
 
-  alias FerricStore.Cluster.Faults
+  alias FerricStore.Cluster.{ClockSkew, Faults}
 
   @typedoc """
   One node. `status` is its own view, or `nil` if it did not answer. `lag` is in frames, and known
-  only while there is a leader. `heard` is whether the leader hears from it.
+  only while there is a leader. `heard` is whether the leader hears from it. `skew` says how its
+  clock is wrong.
   """
   @type row :: %{
           name: String.t(),
@@ -20,6 +21,7 @@ defmodule FerricStore.Cluster.Health do
           foreign: boolean(),
           lag: non_neg_integer() | nil,
           zone: String.t() | nil,
+          skew: String.t() | nil,
           problem: String.t() | nil,
           status: map() | nil
         }
@@ -79,6 +81,7 @@ defmodule FerricStore.Cluster.Health do
       end
 
     voters = Enum.count(if(view.members == [], do: nodes, else: view.members), & &1.voter)
+    nodes = judge_clocks(nodes, leader, voters)
     spare = Enum.count(nodes, &dependable?/1) - (div(voters, 2) + 1)
     group = %{nodes: nodes, leader: leader, voters: voters, tolerated_failures: max(spare, 0)}
     Map.put(group, :faults, Faults.of_group(group))
@@ -88,6 +91,27 @@ defmodule FerricStore.Cluster.Health do
   @spec dependable?(row()) :: boolean()
   def dependable?(%{status: nil} = row), do: row.voter and row.heard
   def dependable?(row), do: row.voter and row.problem == nil and row.status.disk == :healthy
+
+  # Each node compares its clock with the leader's, which may itself be the wrong one.
+  defp judge_clocks(nodes, leader, voters) do
+    offsets = for %{voter: true, foreign: false, status: %{clock_offset_ms: it}} <- nodes, do: it
+    majority = leader && ClockSkew.against_leader(offsets, voters)
+
+    for node <- nodes do
+      offset = node.status[:clock_offset_ms]
+
+      skew =
+        if majority && offset && not node.foreign,
+          do:
+            ClockSkew.describe(
+              if(node.role == :leader, do: 0, else: offset) - majority,
+              "majority"
+            ),
+          else: ClockSkew.describe(offset)
+
+      Map.put(node, :skew, skew)
+    end
+  end
 
   defp row(peer, answer, view, member?) do
     replica = Enum.find_value(view.peers, &(&1.name == peer.name and &1.replica))
@@ -104,6 +128,7 @@ defmodule FerricStore.Cluster.Health do
         status = inherit(status, view)
         foreign = status.cluster != nil and not member?.(status)
         problem = if foreign, do: foreign(status), else: problem(status) || silence(replica)
+        problem = problem && Faults.name_node(problem, peer.name)
         %{row | role: role(status), problem: problem, status: status, foreign: foreign}
 
       {:error, _reason} when peer.max_cluster_version == 1 ->

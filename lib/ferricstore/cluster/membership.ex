@@ -107,6 +107,7 @@ defmodule FerricStore.Cluster.Membership do
   @doc "See `FerricStore.Cluster.transfer_leader/2`."
   @spec transfer_leader(String.t() | nil, keyword()) :: Cluster.outcome()
   def transfer_leader(given, options) do
+    {force?, options} = Keyword.pop(options, :force, false)
     target = &with({:ok, name} <- member_name(&1, given), do: {:value, {&1.name, name}})
 
     with {:ok, {first, name}} <- drive(options, target) do
@@ -114,7 +115,7 @@ defmodule FerricStore.Cluster.Membership do
         cond do
           leader.standing != :leader -> {:not_yet, "waiting for the new leader"}
           leader.name == name or (name == nil and leader.name != first) -> leads(leader)
-          true -> run({:transfer, name}, "transferring leadership from #{leader.name}")
+          true -> transfer(leader, name, force?)
         end
       end)
     end
@@ -156,6 +157,17 @@ defmodule FerricStore.Cluster.Membership do
         do: {:value, {nil, "; --users-from has no effect, since users were replicated already"}},
         else: {:value, {name, ""}}
     end
+  end
+
+  defp transfer(leader, name, force?) do
+    # Earlier leaders check no clocks, and do not know the other request.
+    request =
+      if force? and Map.get(leader, :max_cluster_version, 0) >= 5,
+        do: {:force_transfer, name},
+        else: {:run, {:transfer, name}}
+
+    with :ok <- Peers.call_leader(request),
+         do: {:not_yet, "transferring leadership from #{leader.name}"}
   end
 
   defp leads(leader), do: {:done, "#{leader.name} is the leader"}

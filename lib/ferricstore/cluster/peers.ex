@@ -6,7 +6,7 @@ defmodule FerricStore.Cluster.Peers do
 
   use GenServer
   alias FerricStore.{Cluster, Native}
-  alias FerricStore.Cluster.{Catalog, Finalizer, Groups, Monitor, Report}
+  alias FerricStore.Cluster.{Catalog, ClockSkew, Finalizer, Groups, Monitor, Report}
 
   @typedoc "A node, as in the `:peers` of `FerricStore.Cluster.status/0`, or this one."
   @type peer ::
@@ -24,6 +24,7 @@ defmodule FerricStore.Cluster.Peers do
   @type leader_request ::
           :status
           | {:run, atom() | tuple()}
+          | {:force_transfer, String.t() | nil}
           | {:probe, peer()}
           | {:finalize, String.t() | nil}
           | {:groups, term()}
@@ -131,8 +132,14 @@ defmodule FerricStore.Cluster.Peers do
 
   defp answer_as_leader(:status, status), do: {:ok, status}
 
-  defp answer_as_leader({:run, {:transfer, _name} = transfer}, status) do
-    with :ok <- Native.cluster_run(Cluster.node(), transfer), do: Monitor.note_resignation(status)
+  defp answer_as_leader({:run, {:transfer, wanted}}, status) do
+    with {:ok, name} <- ClockSkew.successor(status, wanted),
+         do: answer_as_leader({:force_transfer, name}, status)
+  end
+
+  defp answer_as_leader({:force_transfer, name}, status) do
+    with :ok <- Native.cluster_run(Cluster.node(), {:transfer, name}),
+         do: Monitor.note_resignation(status)
   end
 
   defp answer_as_leader({:run, operation}, _status),

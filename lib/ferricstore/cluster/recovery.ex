@@ -5,7 +5,7 @@ defmodule FerricStore.Cluster.Recovery do
   """
 
   alias FerricStore.{Cluster, Native}
-  alias FerricStore.Cluster.Report
+  alias FerricStore.Cluster.{Faults, Report}
 
   # In milliseconds.
   @interval 100
@@ -80,6 +80,9 @@ defmodule FerricStore.Cluster.Recovery do
 
       leader = Enum.find_value(survivors, & &1.status.leader) ->
         {:error, "the cluster has a leader, #{leader}; use `cluster replace` or `cluster remove`"}
+
+      advice = Faults.superseded(nodes) ->
+        {:error, advice}
 
       copy = Enum.find(survivors, &(&1.status[:copy] && majority?(survivors, voters))) ->
         {:error,

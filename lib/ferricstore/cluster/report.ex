@@ -222,7 +222,7 @@ defmodule FerricStore.Cluster.Report do
     cells = [node.name, node.role] ++ build ++ [status[:last], node.lag, status[:disk], sync]
 
     Enum.map(cells ++ [node.zone], &to_string(&1 || "-")) ++
-      [state(node) <> kept(status) <> clock(status)]
+      [state(node) <> kept(status) <> clock(node)]
   end
 
   # Nodes of version 0.2.0 keep none.
@@ -231,8 +231,7 @@ defmodule FerricStore.Cluster.Report do
 
   defp kept(_status), do: ""
 
-  defp clock(status) do
-    skew = ClockSkew.describe(status[:clock_offset_ms])
+  defp clock(%{status: status, skew: skew}) do
     steps = status[:clock_steps] || 0
     "#{skew && "; CLOCK #{skew}"}#{if steps > 0, do: "; clock steps: #{steps}"}"
   end

@@ -36,6 +36,7 @@ defmodule FerricStore.HTTP.HealthHandler do
   defp obstacle(check, node) when check == :live or node == nil, do: nil
   defp obstacle(_check, %{standing: :blank}), do: "there is no cluster yet"
   defp obstacle(:leader, %{standing: :follower}), do: "another node leads"
+  defp obstacle(:leader, %{group_removed: true}), do: "this node's group has been removed"
   # With any other problem, a leader still serves reads.
   defp obstacle(:leader, %{standing: :leader} = node), do: node.wrong_data
   defp obstacle(_check, node), do: Health.problem(node)

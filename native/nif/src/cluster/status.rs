@@ -48,6 +48,8 @@ struct NodeStatus {
     wrong_data: Option<String>,
     zone: Option<String>,
     preferred_zone: Option<String>,
+    /// Release 0.3.0 lacks this field.
+    group_removed: bool,
     peers: Vec<Peer>,
 }
 
@@ -164,6 +166,7 @@ fn cluster_status(node: ResourceArc<ClusterNode>) -> NodeStatus {
         wrong_data,
         zone: server.as_ref().map(|server| server.config().zone()),
         preferred_zone: server.as_ref().map(|server| server.config().preferred_zone()),
+        group_removed: server.as_ref().is_some_and(|server| server.groups().is_removed()),
         can_vote: status.can_vote,
         copy: status.is_copy,
         removed: status.is_removed,

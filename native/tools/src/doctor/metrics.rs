@@ -44,10 +44,36 @@ pub(super) fn zone_majority(metrics: &str) -> Option<Finding> {
     })
 }
 
+/// An open port does not show that a peer accepts this node. Only the running node knows that.
+pub(super) fn peers(metrics: &str) -> Option<Finding> {
+    let unreachable = value(metrics, r#"ferricstore_cluster_faults{kind="unreachable"}"#);
+    let found = match unreachable {
+        Some(count) if count > 0.0 => format!("this node gets no answer from {count} of its peers"),
+        _ if value(metrics, "ferricstore_cluster_ready")? < 1.0 => "this node is not ready".into(),
+        _ => return None,
+    };
+    Some(Finding::new("cluster", found).advise(
+        "`cluster status` says why. If all ports are open, compare the nodes' FERRICSTORE_COOKIE.",
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::finding::Severity::{Advice, Good};
     use super::*;
+
+    #[test]
+    fn peers_that_do_not_answer_the_running_node_get_advice() {
+        let severity = |ready: u8, unreachable: u8| {
+            let metrics = format!(
+                "ferricstore_cluster_ready {ready}\n\
+                 ferricstore_cluster_faults{{kind=\"unreachable\"}} {unreachable}\n"
+            );
+            peers(&metrics).map(|it| it.severity)
+        };
+        assert_eq!([severity(1, 1), severity(0, 0)], [Some(Advice); 2]);
+        assert!(severity(1, 0).is_none() && peers("").is_none());
+    }
 
     #[test]
     fn only_a_saturated_disk_gets_advice() {

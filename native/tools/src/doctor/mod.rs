@@ -90,6 +90,7 @@ fn examine(mut arguments: Vec<String>, findings: &mut Vec<Finding>) -> Result<()
         effective,
         crate::start::configure_threads(&settings),
     ));
+    findings.extend(metrics::peers(&metrics));
     findings.extend(saves::examine(&settings));
     findings.extend(groups::examine(&settings, data));
     findings.extend(metrics::zone_majority(&metrics));

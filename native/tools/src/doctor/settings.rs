@@ -55,7 +55,7 @@ pub(super) fn access(settings: &Settings, effective: Effective) -> Finding {
 fn node(node: &Node) -> Finding {
     let address = format!("{}:{}", node.host, node.port);
     match round_trip(&address) {
-        Ok(time) => Finding::new("node", format!("{address}, round trip {time:.1?}")).advise_if(
+        Ok(time) => Finding::new("node", format!("{address} is open, round trip {time:.1?}")).advise_if(
             time > SLOW_ROUND_TRIP,
             "Every write waits for a round trip to another node. Keep the nodes in one network.",
         ),

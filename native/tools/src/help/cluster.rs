@@ -73,9 +73,10 @@ Removes a member, whether it is running or not. A leader first transfers its lea
 ";
 
 const TRANSFER_LEADER: &str = "\
-cluster transfer-leader [NAME] [--timeout SECONDS]
+cluster transfer-leader [NAME] [--force] [--timeout SECONDS]
 
 Transfers leadership to the member NAME, or to the most up-to-date one. Use it before maintenance.
+A member whose clock differs from both the leader's and the majority's needs --force.
 ";
 
 const BOOTSTRAP: &str = "\

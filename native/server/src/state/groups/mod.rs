@@ -151,6 +151,12 @@ impl Groups {
         routes.loss().or_else(|| routes.displacement(name).filter(|_| routes.own.is_none()))
     }
 
+    /// Whether this node's group has been removed, so that it only forwards commands.
+    pub fn is_removed(&self) -> bool {
+        let routes = self.routes.load();
+        routes.map.is_retired(routes.record.id())
+    }
+
     /// Whether the map gives this slot to another group.
     pub(crate) fn is_foreign_slot(&self, slot: u16) -> bool {
         let routes = self.routes.load();

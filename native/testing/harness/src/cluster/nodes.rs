@@ -207,7 +207,10 @@ impl Nodes {
 
     /// Transfers leadership to a node.
     pub(super) fn transfer_leadership(&mut self, node: usize) -> Result<(), Failure> {
-        self.each[node].command(&["transfer-leader", &self.each[node].name])?;
+        let mut arguments = vec!["transfer-leader", &self.each[node].name];
+        // Its clock may be wrong on purpose.
+        arguments.extend(self.each[node].faketime.is_some().then_some("--force"));
+        self.each[node].command(&arguments)?;
         self.wait_until_serving().map(drop)
     }
 
