@@ -110,10 +110,16 @@ impl Batch<'_> {
             once::admit_queued(self.server, self.session, multi, (entry, args))
                 .map_err(|text| Refusal::of(entry, text))?;
         }
-        if self.server.config().eviction().is_exhausted() && self.leads && self.adds_data(entry) {
+        if self.server.config().eviction().is_exhausted()
+            && self.leads
+            && self.adds_data(entry)
+            && !self.is_for_other_groups(entry, args)
+        {
             return Err(Refusal::of(entry, refusal::OUT_OF_MEMORY));
         }
-        if let Some(text) = self.write_refusal {
+        if let Some(text) = self.write_refusal
+            && !self.is_for_other_groups(entry, args)
+        {
             return Err(Refusal::of(entry, text));
         }
         if self.full && entry.is(Trait::ChecksHealth) {
@@ -122,6 +128,7 @@ impl Batch<'_> {
         if (self.is_only_copy || requires_replicas(self.server))
             && self.leads
             && lacks_replicas_for(self.server, self.session, entry, args)
+            && !self.is_for_other_groups(entry, args)
         {
             return Err(Refusal::of(entry, refusal::NO_REPLICAS));
         }

@@ -45,6 +45,23 @@ impl<'c> Batch<'c> {
         }
     }
 
+    /// Whether other groups will run the command, so that this group's limits do not apply to it.
+    #[cold]
+    pub(super) fn is_for_other_groups(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
+        let routes = self.groups.filter(|it| it.is_sharded && !self.session.forward.is_remote);
+        let Some(routes) = routes else { return false };
+        let is_elsewhere = |slot| routes.ownership_of(slot) == Ownership::Elsewhere;
+        match self.session.place_of(entry, args) {
+            Ok(Place::Slot(slot)) => is_elsewhere(slot),
+            Ok(Place::Keys) => {
+                let keys = keys_of(entry, args).unwrap_or_default();
+                keys.iter().all(|key| is_elsewhere(slot_of(args[key.position])))
+            }
+            // A queued command without keys follows its transaction, whose EXEC is admitted too.
+            _ => self.session.multi().is_some() && !entry.is(Trait::Immediate),
+        }
+    }
+
     fn locate(
         &mut self,
         routes: &Routes,

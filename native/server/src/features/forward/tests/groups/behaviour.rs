@@ -54,6 +54,23 @@ fn a_pipeline_across_groups_keeps_the_order_of_its_replies_on_every_node() {
 }
 
 #[test]
+fn the_leader_of_a_full_group_forwards_writes_for_other_groups() {
+    let (mut world, [mut full, mut other]) = two_groups([0, 2]);
+    full.run(&mut world, &format!("SET b {}", "x".repeat(600_000)));
+    assert_eq!(full.run(&mut world, "CONFIG SET maxmemory 300000"), "OK");
+    for client in [&mut full, &mut other] {
+        assert!(client.run(&mut world, "SET c 1").starts_with("OOM"));
+        assert!(client.run(&mut world, "MULTI; SET c 1; EXEC").contains("EXECABORT"));
+        assert_eq!(client.run(&mut world, "SET a 1"), "OK");
+        assert_eq!(client.run(&mut world, "MSET a 2 d 2"), "OK");
+        let replies = client.run(&mut world, "MULTI; PUBLISH news x; INCR a; EXEC");
+        assert_eq!(replies, "OK; QUEUED; QUEUED; [0 3]");
+    }
+    assert!(full.run(&mut world, "MSET a 9 c 9").starts_with("OOM"));
+    assert_eq!(full.run(&mut world, "MGET a c"), "[3 nil]");
+}
+
+#[test]
 fn an_embedded_call_reaches_any_group() {
     let (mut world, []) = two_groups([]);
     for node in [0, 2, 3] {
