@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ferric_cluster::{Command, Refusal};
 use ferric_engine::Options;
+use ferric_server::archive::owns_archive;
 use ferric_server::groups::{
     Measurement, MoveStep, group_record, measure_slots, reserve_group, write_first_store,
 };
@@ -165,7 +166,8 @@ fn group_reserve(
     node: ResourceArc<ClusterNode>,
     origin: u64,
 ) -> Result<(GroupId, Term<'_>), String> {
-    let (id, contents) = with_server(env, &node, |server| reserve_group(server, origin))?;
+    let (id, contents) =
+        with_server(env, &node, |server| reserve_group(server, origin, owns_archive(server)))?;
     Ok((id, binary(env, &contents)))
 }
 

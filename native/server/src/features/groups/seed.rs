@@ -31,7 +31,11 @@ const MAX_LIBRARY_BYTES: usize = 8 << 20;
 ///
 /// # Errors
 /// This node is not that leader, or the cluster can take no further group.
-pub fn reserve_group(server: &Server, origin: u64) -> Result<(GroupId, Vec<u8>), String> {
+pub fn reserve_group(
+    server: &Server,
+    origin: u64,
+    owns_archive: bool,
+) -> Result<(GroupId, Vec<u8>), String> {
     let (record, map) = (group_record(server)?, server.groups().group_map());
     if record.id != 0 {
         return Err("only group 0 adds groups".into());
@@ -45,7 +49,9 @@ pub fn reserve_group(server: &Server, origin: u64) -> Result<(GroupId, Vec<u8>),
         reserved.or_else(|| record.unused_id(&map).filter(|_| map.groups().len() < MAX_GROUPS));
     let id = id.ok_or_else(|| format!("a cluster has at most {MAX_GROUPS} groups"))?;
     let family = change_group(server, Change::Move(MoveChange::AddGroup(id, origin)))?.family;
-    Ok((id, describe_first_store(server, &Record::of_added_group(family, id, origin))?))
+    let first =
+        Record { inherits_archive: owns_archive, ..Record::of_added_group(family, id, origin) };
+    Ok((id, describe_first_store(server, &first)?))
 }
 
 /// On the leader of a group that is being split: the contents of the new group's store.

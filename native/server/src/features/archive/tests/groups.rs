@@ -5,7 +5,7 @@ use ferric_archive::restore::histories;
 use ferric_sharding::Phase;
 
 use super::*;
-use crate::features::archive::{archive_of, archive_status, flush_archive};
+use crate::features::archive::{archive_of, archive_status, flush_archive, owns_archive};
 use crate::features::groups::moving::{MoveStep, Moves};
 use crate::features::groups::record::{lead_group, stored_group_record};
 use crate::testing::splits::{new_group_disk, plan_split, store_earlier_split};
@@ -19,10 +19,8 @@ fn splitting(dir: &ArchiveDir) -> Fixture {
     parent
 }
 
-#[test]
-fn a_new_group_archives_only_to_its_own_folder_and_only_once_it_has_its_data() {
-    let dir = ArchiveDir::new();
-    let parent = splitting(&dir);
+/// Returns the new group.
+fn finish_split(dir: &ArchiveDir, parent: &Fixture) -> Fixture {
     let disk = new_group_disk(&parent.server, 7, DIR);
     let mut child = start(disk, ServerOptions { node: Some("new".into()), ..dir.options(false) });
     assert!(child.run("FERRICSTORE.TAKEOVER").starts_with("-TRYAGAIN"));
@@ -35,6 +33,26 @@ fn a_new_group_archives_only_to_its_own_folder_and_only_once_it_has_its_data() {
         }
         stored_group_record(&parent.server).expect("readable").outgoing.is_none()
     });
+    child
+}
+
+#[test]
+fn a_new_group_takes_over_the_folder_of_one_that_a_restore_has_undone() {
+    let dir = ArchiveDir::new();
+    for value in [2, 3] {
+        let mut child = finish_split(&dir, &splitting(&ArchiveDir::new()));
+        eventually("it is the owner", || owns_archive(&child.server));
+        child.run(&format!("SET a {value}"));
+        eventually("the new group has archived", || flush_archive(&child.server, TIMEOUT));
+        assert_eq!(restored(&child, Target::Latest).run("GET a"), format!("$1\r\n{value}\r\n"));
+    }
+}
+
+#[test]
+fn a_new_group_archives_only_to_its_own_folder_and_only_once_it_has_its_data() {
+    let dir = ArchiveDir::new();
+    let parent = splitting(&dir);
+    let mut child = finish_split(&dir, &parent);
     child.run("SET a 2");
     eventually("the new group has archived", || flush_archive(&child.server, TIMEOUT));
     let root = archive_of(&parent.server).expect("an archive");
