@@ -26,7 +26,7 @@ defmodule FerricStore.ErrorTest do
     id_reused: {false, 422},
     listen_failed: {false, 400},
     bootstrap_off: {false, 400},
-    internal: {false, 400}
+    internal: {true, 500}
   }
 
   defp meanings do

@@ -81,6 +81,7 @@ defmodule FerricStore.REST.Client do
     case Table.name(message) || message |> String.split(" ", parts: 2) |> hd() do
       :id_reused -> 422
       :too_many_clients -> 429
+      :internal -> 500
       code when code in ["NOAUTH", "WRONGPASS"] -> 401
       code when code in ["NOPERM", "DENIED"] -> 403
       _other -> if Table.class(message) == :refused, do: 400, else: 503

@@ -71,8 +71,8 @@ own_errors! {
     ScriptingOff: Refused, "ERR scripts are turned off (FERRICSTORE_SCRIPTING)";
     /// An id of `ONCE` belongs to another request.
     IdReused: Refused, "ERR the id has been used for another command";
-    /// A bug. The log has the details.
-    Internal: Refused, "ERR internal error";
+    /// A bug, which may strike after a write. The log has the details.
+    Internal: UnknownOutcome, "ERR internal error";
 }
 
 impl OwnError {
