@@ -368,7 +368,8 @@ defmodule FerricStore.Store do
       {:failed, reason} ->
         Logger.critical(
           "the log of #{state.engine.data_dir} could not be synced (#{reason}): " <>
-            "writes are refused and reads continue. Repair the disk, then restart"
+            "writes are refused and reads continue. Repair the disk, then restart. " <>
+            "If files were deleted, put them back or take a backup before you stop the server"
         )
 
         {:noreply, %{state | failed: true}}

@@ -110,6 +110,10 @@ impl Endpoint {
             self.port = listeners.value(table::get(name))?.integer();
             if self.port == Some(0) {
                 self.socket = listeners.value(table::get("unix-socket"))?.text().map(PathBuf::from);
+                let tls_port: Option<u16> = listeners.value(table::get("tls-port"))?.integer();
+                if self.socket.is_none() && tls_port.is_some_and(|port| port > 0) {
+                    return Err("the local server accepts only TLS: add --tls".into());
+                }
             }
             if self.password.is_none() && password.is_none() {
                 password = variables::value("password")?.text().map(str::to_owned);

@@ -184,6 +184,13 @@ fn the_local_password_is_not_sent_to_other_servers() {
 }
 
 #[test]
+fn a_local_server_with_only_tls_is_named_as_the_cause() {
+    let own = [("FERRICSTORE_PORT", "0"), ("FERRICSTORE_TLS_PORT", "6379")];
+    let (status, text) = run(Command::new(TOOL).args(["cli", "PING"]).envs(own), "");
+    assert!(status != 0 && text.contains("only TLS"), "{text}");
+}
+
+#[test]
 fn bench_sends_what_it_counts_to_both_servers() {
     let (one, other) = (Target::start(), Target::start());
     let words = format!("--against {} -n 1000 -c 5 -P 10 --runs 2 --then PING INCR n", other.port);
