@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ferric_runtime::thread;
 
+use crate::base::account::FreeMemory;
 use crate::base::clock::{Clock, SystemClock};
 use crate::base::io::Io;
 use crate::base::tuning::Tuning;
@@ -91,6 +92,8 @@ pub struct Options {
     /// The memory that the machine or container has beyond the runtime, if it is known. It limits
     /// what may exceed the budget: see [`Account::ceiling`](crate::account::Account::ceiling).
     pub available_memory: Option<u64>,
+    /// Measures the process. When little is free, the heap is trimmed and large requests give way.
+    pub free_memory: Option<FreeMemory>,
     /// Called often while the store opens. An error aborts opening before memory runs out.
     pub check_memory: Option<Arc<dyn Fn() -> Result<(), String> + Send + Sync>>,
     /// The identity for a new store that is to share its log with others.
@@ -152,6 +155,7 @@ impl Options {
             replication: None,
             max_index_memory: None,
             available_memory: None,
+            free_memory: None,
             check_memory: None,
             identity: None,
             last_frame: None,

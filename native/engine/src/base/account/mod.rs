@@ -3,6 +3,7 @@
 //! An owner of such memory has a [`Charge`]. In each round of the budget, the caches shrink by the
 //! sum of all charges. A long command asks before it allocates: see [`Work`].
 
+mod gauge;
 #[cfg(test)]
 mod tests;
 mod work;
@@ -11,6 +12,9 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
+use crate::base::platform::trim_memory;
+pub use gauge::FreeMemory;
+use gauge::Gauge;
 pub use work::{Refusable, Shortage, Work, grant, may_store, note_value, with_refusals};
 
 /// A command may take this much without asking. The number of threads bounds their sum.
@@ -68,6 +72,7 @@ pub struct Account {
     /// The charges that the caches have last given way to.
     settled: AtomicU64,
     start_round: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    gauge: OnceLock<Gauge>,
     waits: AtomicU64,
     refusals: AtomicU64,
 }
@@ -82,6 +87,7 @@ impl Account {
             resident: 0.into(),
             settled: 0.into(),
             start_round: OnceLock::new(),
+            gauge: OnceLock::new(),
             waits: 0.into(),
             refusals: 0.into(),
         })
@@ -94,9 +100,7 @@ impl Account {
 
     /// Sets the sum for a purpose whose one owner counts for itself, and has no [`Charge`].
     pub fn set(&self, purpose: Purpose, bytes: u64) {
-        if self.charged[purpose as usize].swap(bytes, Relaxed) < bytes {
-            self.note_growth();
-        }
+        self.note_change(self.charged[purpose as usize].swap(bytes, Relaxed), bytes);
     }
 
     /// The memory of all running commands, without what they have fetched.
@@ -134,6 +138,12 @@ impl Account {
         self.limit() / 4
     }
 
+    /// Whether a request that holds `own` bytes of the charges of commands and clients must stop
+    /// growing, because the process is about to run out of memory and other requests hold some.
+    pub fn is_crowded(&self, own: u64) -> bool {
+        self.has_others(own) && self.is_exhausted(0)
+    }
+
     /// How often a command has started again after waiting for memory.
     pub fn waits(&self) -> u64 {
         self.waits.load(Relaxed)
@@ -154,6 +164,11 @@ impl Account {
         let _ = self.start_round.set(start_round);
     }
 
+    /// Sets how the process is measured. Only the first call has an effect.
+    pub(crate) fn measure_with(&self, read_free: FreeMemory) {
+        let _ = self.gauge.set(Gauge::new(read_free, trim_memory, self.budget.load(Relaxed)));
+    }
+
     /// The bytes by which the caches have to shrink in this round.
     pub(crate) fn settle(&self) -> u64 {
         self.settled.store(self.total(), Relaxed);
@@ -166,7 +181,10 @@ impl Account {
     pub(crate) fn note_round(&self, budget: u64, fixed: u64, resident: u64) {
         self.budget.store(budget, Relaxed);
         self.fixed.store(fixed, Relaxed);
-        self.resident.store(resident, Relaxed);
+        let before = self.resident.swap(resident, Relaxed);
+        if let Some(gauge) = self.gauge.get() {
+            gauge.note_change(before, resident);
+        }
     }
 
     /// Whether `more` bytes can be allocated without evicting anything first.
@@ -190,6 +208,22 @@ impl Account {
         self.work_bytes() + self.bytes(Purpose::Fetched) + self.bytes(Purpose::Clients)
     }
 
+    /// The part of them that has been allocated.
+    fn in_use(&self) -> u64 {
+        self.transient().saturating_sub(self.bytes(Purpose::Reserved))
+    }
+
+    fn has_others(&self, own: u64) -> bool {
+        self.in_use().saturating_sub(own) > SMALL_WORK_BYTES
+    }
+
+    /// Whether requests would use up the memory of the process with `more` bytes. Below half of
+    /// their limit they are not the cause, and refusing them would never end.
+    fn is_exhausted(&self, more: u64) -> bool {
+        self.in_use().saturating_add(more) > self.limit() / 2
+            && self.gauge.get().is_some_and(|gauge| gauge.lacks(more))
+    }
+
     fn left_of(&self, memory: u64) -> u64 {
         let lasting = self.bytes(Purpose::Search) + self.bytes(Purpose::Idle);
         memory.saturating_add(SLACK_BYTES).saturating_sub(self.fixed.load(Relaxed) + lasting)
@@ -198,6 +232,13 @@ impl Account {
     fn replace(&self, purpose: Purpose, old: u64, new: u64) {
         if old != new {
             self.charged[purpose as usize].fetch_add(new.wrapping_sub(old), Relaxed);
+            self.note_change(old, new);
+        }
+    }
+
+    fn note_change(&self, old: u64, new: u64) {
+        if let Some(gauge) = self.gauge.get() {
+            gauge.note_change(old, new);
         }
         if old < new {
             self.note_growth();

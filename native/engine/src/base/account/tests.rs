@@ -83,3 +83,33 @@ fn a_charge_moves_to_the_account_of_a_reopened_store() {
     charge.set(&new, MIB);
     assert_eq!((old.total(), new.total()), (0, MIB));
 }
+
+#[test]
+fn a_reservation_gives_way_when_others_have_exhausted_the_process() {
+    for (others, expected) in [(0, None), (10, Some(Shortage::Crowded))] {
+        let account = Account::new(BUDGET, None);
+        account.measure_with(Arc::new(|| 40 * MIB));
+        let _unread = charge(&account, Purpose::Clients, others);
+        let mut work = Work::begin(&account, 0);
+        assert_eq!(ask(Purpose::Replies, 20), None);
+        assert_eq!(ask(Purpose::Replies, 70), Some(Shortage::Temporary));
+        while ask(Purpose::Replies, 70) == Some(Shortage::Temporary) {
+            work.wait();
+        }
+        assert_eq!(work.shortage(), expected);
+    }
+}
+
+#[test]
+fn the_heap_is_trimmed_only_while_the_process_grows_near_its_limit() {
+    static FREE: AtomicU64 = AtomicU64::new(0);
+    static TRIMS: AtomicU64 = AtomicU64::new(0);
+    let trim = || _ = TRIMS.fetch_add(1, Relaxed);
+    let gauge = Gauge::new(Arc::new(|| FREE.load(Relaxed)), trim, BUDGET);
+    let trims = [150, 100, 60, 60, 50].map(|free| {
+        FREE.store(free * MIB, Relaxed);
+        (0..20).for_each(|_| gauge.note_change(0, MIB));
+        TRIMS.swap(0, Relaxed)
+    });
+    assert_eq!(trims, [0, 0, 1, 0, 1]);
+}

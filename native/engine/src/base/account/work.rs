@@ -25,6 +25,8 @@ const STEP_BYTES: u64 = 256 << 10;
 const GROWTH_FACTOR: u64 = 3;
 /// After this many waits for the caches, a command goes ahead whether they have shrunk or not.
 const MAX_EVICTIONS: u32 = 8;
+/// How often a command starts again because it and others have exhausted the process's memory.
+const MAX_EXHAUSTIONS: u32 = 3;
 /// How long a command waits for others in all, and how much of that for clients to read.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 const MAX_WAIT_FOR_CLIENTS: Duration = Duration::from_secs(1);
@@ -69,6 +71,7 @@ struct State {
     wanted: u64,
     waited: Duration,
     evictions: u32,
+    exhaustions: u32,
 }
 
 /// Makes [`grant`] charge an account, until this is dropped.
@@ -88,6 +91,7 @@ impl Work {
             wanted: 0,
             waited: Duration::ZERO,
             evictions: 0,
+            exhaustions: 0,
         }));
         Work(PhantomData)
     }
@@ -187,9 +191,12 @@ impl State {
             Purpose::Reserved => 0,
             _ => self.parts[Purpose::Reserved as usize],
         };
-        if may_refuse && more > reserved {
-            self.wanted = self.charged() + more - reserved;
-            self.shortage = self.check(more - reserved);
+        if may_refuse && more > 0 {
+            if more > reserved {
+                self.wanted = self.charged() + more - reserved;
+                self.shortage = self.check(more - reserved);
+            }
+            self.shortage = self.shortage.or_else(|| self.check_process(more));
             if self.shortage.is_some() {
                 return false;
             }
@@ -215,6 +222,23 @@ impl State {
         }
         let may_evict = self.evictions < MAX_EVICTIONS && self.charged() < self.account.limit();
         (may_evict && !self.account.has_room_for(more)).then_some(Shortage::Temporary)
+    }
+
+    /// What keeps the process from growing by `more` bytes. They may be reserved and yet be gone,
+    /// because clients' buffers and search queries grow without a reservation.
+    fn check_process(&mut self, more: u64) -> Option<Shortage> {
+        let wanted = self.used() + more;
+        // A command that is alone starts again once, because its locks and its epoch keep evicted
+        // memory from being freed. After that it has nothing to wait for.
+        let may_gain = self.exhaustions == 0
+            || self.account.has_others(self.used() + self.queued + self.fetched);
+        if wanted <= SMALL_WORK_BYTES || !may_gain || !self.account.is_exhausted(more) {
+            return None;
+        }
+        self.wanted = self.wanted.max(wanted);
+        self.exhaustions += 1;
+        let may_wait = self.exhaustions <= MAX_EXHAUSTIONS;
+        Some(if may_wait { Shortage::Temporary } else { Shortage::Crowded })
     }
 
     /// What its parts may take if nothing else is charged.

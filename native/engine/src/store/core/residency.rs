@@ -27,6 +27,9 @@ pub(crate) struct Residency {
 impl Residency {
     pub(super) fn new(options: &Options, chunks: Arc<Chunks>) -> Residency {
         let account = Account::new(options.max_memory, options.available_memory);
+        if let Some(read_free) = &options.free_memory {
+            account.measure_with(Arc::clone(read_free));
+        }
         Residency {
             memory: Budget::new(options.max_memory, options.max_index_memory),
             chunks,

@@ -45,12 +45,14 @@ pub fn warning(budget: u64) -> Option<String> {
     warning_under(available_here()?, runtime_here(), budget)
 }
 
-/// Keeps the index of a store within the memory of this machine or container, both while it opens
-/// and afterwards. A budget above that memory is taken to mean that there is swap space.
+/// Keeps a store's index and requests within the memory of this machine or container, also while
+/// it opens. A budget above that memory is taken to mean that there is swap space.
 pub fn limit_index(options: &mut Options) {
     let limit = available_here().filter(|limit| options.max_memory <= *limit);
     options.available_memory = limit.map(|it| it.saturating_sub(runtime_here()).max(MIN));
     options.max_index_memory = Some(options.available_memory.unwrap_or(u64::MAX));
+    options.free_memory =
+        limit.map(|limit| Arc::new(move || limit.saturating_sub(Os::memory().anonymous)) as _);
     options.check_memory =
         limit.map(|limit| Arc::new(start_guard(limit, || Os::memory().anonymous)) as _);
 }

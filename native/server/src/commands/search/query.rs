@@ -36,9 +36,11 @@ fn query(ctx: &mut Context<'_, '_>, args: Args<'_>, parse: Parser) -> Outcome {
     const LONG: Fault = Fault::Rerun(Rerun::Long);
     let (args, is_relayed) = without_relay_mark(ctx, args, 3);
     let is_nested = ctx.access.is_in_transaction();
-    let may_block = ctx.long || !is_nested && ctx.access.may_block();
     let argument_bytes = || args.iter().map(|argument| argument.len()).sum::<usize>();
-    if !may_block && (is_nested || argument_bytes() > MAX_QUICK_ARGUMENT_BYTES) {
+    // A worker runs every query as a long command, because only then is its reply charged.
+    if !ctx.long
+        && (is_nested || ctx.access.may_block() || argument_bytes() > MAX_QUICK_ARGUMENT_BYTES)
+    {
         return Err(LONG);
     }
     let live = find(ctx, args, args[1])?.ok_or_else(|| no_such_index(args[1]))?;
@@ -56,7 +58,7 @@ fn query(ctx: &mut Context<'_, '_>, args: Args<'_>, parse: Parser) -> Outcome {
         _ => Delivery::Reply,
     };
     let timeout = timeout_of(ctx, &request);
-    let started = with_query_context(ctx, &request, delivery, |ctx, context| match may_block {
+    let started = with_query_context(ctx, &request, delivery, |ctx, context| match ctx.long {
         true => Query::start(&live, ctx.access, &request, context).map(Some),
         false if !request.polls_often() => Ok(None),
         false => Ok(Query::run_quickly(&live, ctx.access, &request, context)),

@@ -3,7 +3,7 @@
 use ferric_commands::eviction::EvictionOutcome;
 use ferric_commands::table::{self, CommandEntry, Flag, Trait};
 use ferric_engine::EarlierCommands;
-use ferric_engine::account::Purpose;
+use ferric_engine::account::{Purpose, SMALL_WORK_BYTES};
 use ferric_resp::Protocol;
 
 use super::batch::Batch;
@@ -206,6 +206,8 @@ impl Batch<'_> {
         let is_crowded = || {
             account.bytes(Purpose::Clients) > for_others
                 && queued_bytes(self.server) > own + for_others
+                || own > SMALL_WORK_BYTES
+                    && account.is_crowded(self.session.client().memory() as u64)
         };
         // A follower copies the queue into a round and a message before the leader can refuse it.
         let copies = if self.leads { 1 } else { 3 };

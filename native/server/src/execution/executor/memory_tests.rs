@@ -87,6 +87,18 @@ fn a_reply_of_many_values_is_limited_but_one_value_is_not() {
 }
 
 #[test]
+fn the_reply_of_a_search_is_charged_with_its_copies_for_http() {
+    let mut store = open_with(SimIo::new(), |options| options.max_memory = 40 << 20);
+    store.write("FT.CREATE docs SCHEMA n NUMERIC");
+    let body = "x".repeat(100_000);
+    (0..220).for_each(|n| _ = store.say(&format!("HSET {n} n 1 body {body}")));
+    let search = "FT.SEARCH docs * LIMIT 0 220 TIMEOUT 60000";
+    assert!(store.say(search).starts_with("220 "));
+    store.session.set_http(256 * MIB);
+    assert!(store.say(search).starts_with(REFUSED));
+}
+
+#[test]
 fn a_queue_beyond_the_limit_is_freed_and_its_transaction_aborts() {
     let mut store = store();
     store.write("MULTI; INCR n");

@@ -181,10 +181,12 @@ impl Charge {
         Charge { memory: Arc::clone(memory), bytes: AtomicUsize::new(0) }
     }
 
-    /// Raises the charge to `bytes`, unless indexes and queries would exceed [`hard_limit`].
+    /// Raises the charge to `bytes`, unless indexes and queries would exceed [`hard_limit`], or
+    /// other requests have left the process no memory.
     pub(super) fn grow(&self, engine: &Engine, bytes: usize) -> bool {
         let before = self.set(bytes);
-        if bytes > MIN_QUERY_BYTES && self.memory.bytes() > hard_limit(engine) {
+        let is_full = || self.memory.bytes() > hard_limit(engine) || engine.account().is_crowded(0);
+        if bytes > MIN_QUERY_BYTES && is_full() {
             self.set(before);
             return false;
         }

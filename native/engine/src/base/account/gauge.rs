@@ -1,0 +1,88 @@
+//! Measures what the process really has left of its machine or container.
+//!
+//! A charge ends when its memory is freed, but the allocator keeps that memory, and neither the
+//! caches nor long buffers can reuse it. The charges alone therefore cannot tell how near the
+//! limit is.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// Requests leave this much free. The kernel and the VM's code take about half of it.
+const MIN_FREE_BYTES: u64 = 48 << 20;
+/// The heap is trimmed when less than this is free.
+const LOW_FREE_BYTES: u64 = 64 << 20;
+/// Between two measurements, charges change by the spare memory divided by this, or by the minimum.
+const STEP_DIVISOR: u64 = 8;
+const MIN_STEP_BYTES: u64 = 1 << 20;
+/// Between two trims, they change by the budget divided by this, or by the minimum.
+const TRIM_STEP_DIVISOR: u64 = 32;
+const MIN_TRIM_STEP_BYTES: u64 = 4 << 20;
+
+/// Returns the memory limit of the process less its anonymous memory, in bytes.
+pub type FreeMemory = Arc<dyn Fn() -> u64 + Send + Sync>;
+
+/// Measures more often the less is free, and trims the heap before the memory runs out. The thread
+/// that allocates does both, because a long command can hold up the background thread.
+pub(super) struct Gauge {
+    read_free: FreeMemory,
+    trim: fn(),
+    trim_step: u64,
+    /// The last measurement, and the highest since the last trim.
+    free: AtomicU64,
+    most_free: AtomicU64,
+    /// The sum of all changes, and the sums from which a measurement is due and a trim is allowed.
+    changed: AtomicU64,
+    measure_at: AtomicU64,
+    trim_at: AtomicU64,
+}
+
+impl Gauge {
+    pub(super) fn new(read_free: FreeMemory, trim: fn(), budget: u64) -> Gauge {
+        Gauge {
+            read_free,
+            trim,
+            trim_step: (budget / TRIM_STEP_DIVISOR).max(MIN_TRIM_STEP_BYTES),
+            free: 0.into(),
+            most_free: 0.into(),
+            changed: 0.into(),
+            measure_at: 0.into(),
+            trim_at: 0.into(),
+        }
+    }
+
+    /// Notes that a charge or the store's own memory has changed.
+    pub(super) fn note_change(&self, old: u64, new: u64) {
+        let change = old.abs_diff(new);
+        let changed = self.changed.fetch_add(change, Relaxed) + change;
+        if old < new && changed >= self.measure_at.load(Relaxed) {
+            self.measure(change, self.trim_step);
+        }
+    }
+
+    /// Whether `more` bytes would leave too little free, even after a trim.
+    pub(super) fn lacks(&self, more: u64) -> bool {
+        let needed = more.saturating_add(MIN_FREE_BYTES);
+        self.free.load(Relaxed) < needed && self.measure(more, 0) < needed
+    }
+
+    /// Returns the free bytes before `more` are allocated. Trims only if the process has grown by
+    /// `min_growth`, so that one that rests near its limit does not keep trimming.
+    #[cold]
+    fn measure(&self, more: u64, min_growth: u64) -> u64 {
+        let changed = self.changed.load(Relaxed);
+        let mut free = (self.read_free)();
+        let growth = self.most_free.fetch_max(free, Relaxed).saturating_sub(free);
+        let is_low = free.saturating_sub(more) < LOW_FREE_BYTES;
+        if is_low && growth >= min_growth && changed >= self.trim_at.load(Relaxed) {
+            self.trim_at.store(changed + self.trim_step, Relaxed);
+            (self.trim)();
+            free = (self.read_free)();
+            self.most_free.store(free, Relaxed);
+        }
+        let spare = free.saturating_sub(more).saturating_sub(LOW_FREE_BYTES);
+        self.measure_at.store(changed + (spare / STEP_DIVISOR).max(MIN_STEP_BYTES), Relaxed);
+        self.free.store(free, Relaxed);
+        free
+    }
+}
