@@ -10,18 +10,22 @@ from collections import Counter
 from pathlib import Path
 from xml.etree import ElementTree
 
+from client_differences import INTENDED_FAILURES, SHARED_FAILURES
 from peers import redis_stack
 from support import HOST, Server
 
 # The default of most libraries, and the port that the stand-ins report.
 PORT = 6379
 URL = f"redis://{HOST}:{PORT}"
+# Two tests of Redis OM ignore REDIS_OM_URL.
+OTHER_PORTS = {"om": 6380}
 SUITE_TIMEOUT_S = 1800
+NOT_RUN = ("not run", "")
 STAND_INS = Path(__file__).resolve().parent / "stand_ins"
 
 PYTEST = ["pytest", "pytest-asyncio", "pytest-timeout", "pytest-mock", "pytest-xdist"]
 PACKAGES = ["langgraph", "langchain", "langchain-tests", "aioconsole", "email-validator", "unasync"]
-PACKAGES += ["nltk", "psutil", "jinja2", "orjson", "pytest-benchmark", "ruff"]
+PACKAGES += ["nltk", "psutil", "jinja2", "orjson", "pytest-benchmark", "ruff", "python-dotenv"]
 LANGGRAPH_JS = ["redis@4", "@langchain/core@1", "@langchain/langgraph-checkpoint@1", "vitest@3"]
 
 # The folder of each suite, and the arguments of pytest or vitest.
@@ -48,7 +52,7 @@ def install(sources):
         return
     run(sys.executable, "-m", "venv", "venv")
     pip = ["pip", "install", "--quiet", "--disable-pip-version-check"]
-    run(*pip, *PYTEST, *PACKAGES, "./redis-vl-python", "./redis-om-python")
+    run(*pip, *PYTEST, *PACKAGES, "./redis-vl-python[sql-redis]", "./redis-om-python")
     run(*pip, "--no-deps", "./langgraph-redis", "./langchain-redis/libs/redis")
     run("python", "make_sync.py", folder="redis-om-python")
     npm = ["npm", "install", "--silent", "--no-audit", "--ignore-scripts"]
@@ -75,7 +79,8 @@ def run_suite(sources, suite, server, report):
         command += ["--tb=short", "--timeout=600", "--continue-on-collection-errors"]
         command += ["-o", "filterwarnings=", f"--junitxml={report}"]
     environment = {**os.environ, "PYTHONPATH": str(STAND_INS), "PYTHONDONTWRITEBYTECODE": "1"}
-    environment |= {"REDIS_URL": URL, "REDIS_OM_URL": f"{URL}?decode_responses=True"}
+    url = f"redis://{HOST}:{server.port}"
+    environment |= {"REDIS_URL": url, "REDIS_OM_URL": f"{url}?decode_responses=True"}
     report.unlink(missing_ok=True)
     server.launch().connect()
     with open(report.with_suffix(".log"), "wb") as log:
@@ -108,16 +113,32 @@ def outcomes(report):
 
 
 def compare(suite, reference, ours):
-    """Prints the counts and the differences. Returns whether any test passed on both."""
+    """Prints the counts and the differences. Returns whether they are the expected ones."""
     for name, results in ("Redis Stack", reference), ("FerricStore", ours):
         counts = Counter(outcome for outcome, _ in results.values())
         parts = (f"{counts[outcome]} {outcome}" for outcome in ("passed", "failed", "skipped"))
         print(f"{suite} on {name}: {', '.join(parts)}")
-    passed = [name for name, (outcome, _) in reference.items() if outcome == "passed"]
-    differing = [name for name in passed if ours.get(name, ("not run",))[0] != "passed"]
-    for name in differing:
-        print(f"  only on Redis Stack: {name}: {': '.join(ours.get(name, ('not run',)))}")
-    return len(differing) < len(passed)
+    intended = dict(INTENDED_FAILURES.get(suite, {}))
+    problems = []
+    if not any(outcome == "passed" for outcome, _ in reference.values()):
+        problems.append("no test passed on Redis Stack")
+    for name in reference | ours:
+        on_stack, _ = reference.get(name, NOT_RUN)
+        outcome, message = ours.get(name, NOT_RUN)
+        function = name.partition("[")[0].rpartition("::")[2]
+        if outcome == "passed" or outcome == on_stack == "skipped":
+            continue
+        if outcome == on_stack == "failed" and function in SHARED_FAILURES.get(suite, ()):
+            continue
+        excerpt = intended.pop(function, None)
+        if excerpt and excerpt in message:
+            print(f"  intended difference: {name}")
+        else:
+            problems.append(f"{name}: {on_stack} on Redis Stack, {outcome} here: {message}")
+    problems += [f"{name} is listed as an intended failure, but did not fail" for name in intended]
+    for problem in problems:
+        print(f"  FAILED: {problem}")
+    return not problems
 
 
 def main():
@@ -135,24 +156,28 @@ def main():
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     reports = options.sources / "reports"
     reports.mkdir(exist_ok=True)
-    all_ran = True
+    failed = []
     for suite in options.suites or SUITES:
         reference, ours = reports / f"{suite}-stack.xml", reports / f"{suite}-ferricstore.xml"
+        port = OTHER_PORTS.get(suite, PORT)
         if options.stack:
-            peer = redis_stack(options.stack, PORT)
+            peer = redis_stack(options.stack, port)
             try:
                 run_suite(options.sources, suite, peer, reference)
             finally:
                 peer.close()
+        elif not reference.exists():
+            return f"{reference} is missing; run once with --stack to record it"
         with tempfile.TemporaryDirectory() as folder:
-            server = Server(options.server, Path(folder) / "data", PORT)
+            server = Server(options.server, Path(folder) / "data", port)
             try:
                 run_suite(options.sources, suite, server, ours)
             finally:
                 server.stop()
-        all_ran &= compare(suite, outcomes(reference), outcomes(ours))
+        if not compare(suite, outcomes(reference), outcomes(ours)):
+            failed.append(suite)
         sys.stdout.flush()
-    return None if all_ran else f"a suite did not run; see the logs in {reports}"
+    return f"failed: {', '.join(failed)}; see the logs in {reports}" if failed else None
 
 
 if __name__ == "__main__":
