@@ -6,6 +6,7 @@ use ferric_commands::notifications::Events;
 use ferric_commands::table::{CommandEntry, Flag};
 use ferric_engine::Access;
 use ferric_engine::account::{self, Purpose, Refusable, Shortage};
+use ferric_values::pattern::is_option;
 
 use crate::node::context::{Args, Fault, Outcome, Rerun};
 
@@ -33,6 +34,14 @@ pub(super) fn refusable(entry: &CommandEntry, is_in_transaction: bool) -> Refusa
         Some(_) if is_in_transaction || entry.has(Flag::Readonly) => Refusable::Everything,
         Some(_) => Refusable::Copies,
     }
+}
+
+/// [`refusable`] outside a transaction. `SORT` is flagged as a write, but only reads unless it has
+/// `STORE`, and its reply doubles its memory.
+pub(super) fn refusable_alone(entry: &CommandEntry, args: Args<'_>) -> Refusable {
+    let may_store = || args.iter().skip(2).any(|arg| is_option(arg, "STORE"));
+    let only_reads = entry.command.name == "sort" && !may_store();
+    if only_reads { Refusable::Everything } else { refusable(entry, false) }
 }
 
 /// Runs part of a command.

@@ -76,7 +76,7 @@ impl Batch<'_> {
             if self.is_http() { grant_reply::<HTTP_REPLY_COPIES> } else { grant_reply::<1> };
         self.reply.set_meter(Some(meter));
         let mut control = None;
-        let outcome = memory::limited(memory::refusable(entry, false), || {
+        let outcome = memory::limited(memory::refusable_alone(entry, args), || {
             memory::charge_arguments(entry, args)?;
             let invoked = self.invoke(entry, args, true, None);
             control = invoked.1;

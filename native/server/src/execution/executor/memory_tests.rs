@@ -99,6 +99,15 @@ fn the_reply_of_a_search_is_charged_with_its_copies_for_http() {
 }
 
 #[test]
+fn the_reply_of_a_sort_without_store_is_limited() {
+    let mut store = open_with(SimIo::new(), |options| options.max_memory = 40 << 20);
+    let push = format!("RPUSH list{}", format!(" {}", "v".repeat(8192)).repeat(128));
+    (0..34).for_each(|_| store.write(&push));
+    assert!(store.say("SORT list ALPHA").starts_with(REFUSED));
+    assert!(store.say("SORT list ALPHA LIMIT 0 2").starts_with("vvv"));
+}
+
+#[test]
 fn a_queue_beyond_the_limit_is_freed_and_its_transaction_aborts() {
     let mut store = store();
     store.write("MULTI; INCR n");
