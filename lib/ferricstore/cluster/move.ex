@@ -213,7 +213,7 @@ defmodule FerricStore.Cluster.Move do
         {:error, "no move is in progress"}
 
       {_own, []} ->
-        {:not_yet, hd(failures)}
+        {:not_yet, List.first(failures)}
 
       _several ->
         {:error, "several moves are in progress; run this on a node that is in only one"}

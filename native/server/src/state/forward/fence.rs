@@ -1,5 +1,4 @@
-//! Keeps the [lanes](crate::node::forward::lanes) of a link from overtaking the notifications on
-//! its trunk, without a lock.
+//! Keeps the lanes of a link from overtaking the notifications on its trunk, without a lock.
 //!
 //! ```text
 //!  trunk ── invalidation, Fence 7 ──►  handles it, and passes fence 7
