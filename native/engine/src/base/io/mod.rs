@@ -36,8 +36,7 @@ pub use posix::PosixIo;
 pub use probe::{Backend, UnknownBackend, open_backend};
 pub use stamp::{Stamp, is_gvisor};
 pub use volume::Volume;
-pub(crate) use write_queue::MAX_QUEUED_WRITES;
-pub use write_queue::{QueuedWrite, WriteQueue};
+pub use write_queue::{MAX_QUEUED_WRITES, QueuedWrite, WriteQueue};
 
 /// Bytes that background work writes between two syncs. A sync of the log may have to wait for that
 /// many.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::File;
 
 /// The most writes that a [`WriteQueue`] may be given at a time.
-pub(crate) const MAX_QUEUED_WRITES: usize = 8;
+pub const MAX_QUEUED_WRITES: usize = 8;
 
 /// A write of whole blocks, which owns what the kernel needs until it has finished.
 pub struct QueuedWrite {
