@@ -181,12 +181,12 @@ def sharding(network: Network, pages: dict[str, Page]) -> None:
         node.start()
     add, resume, change_rate, abort = page.section("Add a group") + page.section("Move slots")[1:]
     move, [remove] = page.section("Move slots")[0], page.section("Remove a group")
-    dry_run, rebalance, per_slot = page.section("Rebalance")
+    dry_run, rebalance = page.section("Rebalance")
     for example in (add, move, rebalance, remove):
         example.text = f"echo y | {example.text}"
     shell.run(add, move, resume, change_rate)
     shell.expect(abort, "no move is in progress", status=1)
-    shell.run(dry_run, rebalance, per_slot)
+    shell.run(dry_run, rebalance, "bin/ferricstore cluster status --per-slot")
     expect_service(old + new)
     shell.run(remove)
     for node in new:
