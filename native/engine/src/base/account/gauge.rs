@@ -8,8 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Requests leave this much free. The kernel and the VM's code take about half of it.
-const MIN_FREE_BYTES: u64 = 48 << 20;
+/// No large request leaves less than this free. The kernel and the VM's code take about 22 MiB.
+pub(super) const MIN_FREE_BYTES: u64 = 36 << 20;
+/// Large requests that run side by side leave this much.
+pub(super) const SHARED_FREE_BYTES: u64 = 48 << 20;
 /// The heap is trimmed when less than this is free.
 const LOW_FREE_BYTES: u64 = 64 << 20;
 /// Between two measurements, charges change by the spare memory divided by this, or by the minimum.
@@ -60,9 +62,9 @@ impl Gauge {
         }
     }
 
-    /// Whether `more` bytes would leave too little free, even after a trim.
-    pub(super) fn lacks(&self, more: u64) -> bool {
-        let needed = more.saturating_add(MIN_FREE_BYTES);
+    /// Whether `more` bytes would leave less than `min_free`, even after a trim.
+    pub(super) fn lacks(&self, more: u64, min_free: u64) -> bool {
+        let needed = more.saturating_add(min_free);
         self.free.load(Relaxed) < needed && self.measure(more, 0) < needed
     }
 

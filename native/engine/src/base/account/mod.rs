@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 
 use crate::base::platform::trim_memory;
 pub use gauge::FreeMemory;
-use gauge::Gauge;
+use gauge::{Gauge, MIN_FREE_BYTES, SHARED_FREE_BYTES};
 pub use work::{Refusable, Shortage, Work, grant, may_store, note_value, with_refusals};
 
 /// A command may take this much without asking. The number of threads bounds their sum.
@@ -139,9 +139,9 @@ impl Account {
     }
 
     /// Whether a request that holds `own` bytes of the charges of commands and clients must stop
-    /// growing, because the process is about to run out of memory and other requests hold some.
+    /// growing, because the process is about to run out of memory.
     pub fn is_crowded(&self, own: u64) -> bool {
-        self.has_others(own) && self.is_exhausted(0)
+        self.has_others(own) && self.is_exhausted(0) || self.is_at_limit(0)
     }
 
     /// How often a command has started again after waiting for memory.
@@ -221,7 +221,12 @@ impl Account {
     /// their limit they are not the cause, and refusing them would never end.
     fn is_exhausted(&self, more: u64) -> bool {
         self.in_use().saturating_add(more) > self.limit() / 2
-            && self.gauge.get().is_some_and(|gauge| gauge.lacks(more))
+            && self.gauge.get().is_some_and(|gauge| gauge.lacks(more, SHARED_FREE_BYTES))
+    }
+
+    /// Whether `more` bytes could get the process killed, whatever has taken its memory.
+    fn is_at_limit(&self, more: u64) -> bool {
+        self.gauge.get().is_some_and(|gauge| gauge.lacks(more, MIN_FREE_BYTES))
     }
 
     fn left_of(&self, memory: u64) -> u64 {

@@ -88,16 +88,27 @@ fn a_charge_moves_to_the_account_of_a_reopened_store() {
 fn a_reservation_gives_way_when_others_have_exhausted_the_process() {
     for (others, expected) in [(0, None), (10, Some(Shortage::Crowded))] {
         let account = Account::new(BUDGET, None);
-        account.measure_with(Arc::new(|| 40 * MIB));
+        account.measure_with(Arc::new(|| 110 * MIB));
         let _unread = charge(&account, Purpose::Clients, others);
         let mut work = Work::begin(&account, 0);
-        assert_eq!(ask(Purpose::Replies, 20), None);
         assert_eq!(ask(Purpose::Replies, 70), Some(Shortage::Temporary));
         while ask(Purpose::Replies, 70) == Some(Shortage::Temporary) {
             work.wait();
         }
         assert_eq!(work.shortage(), expected);
     }
+}
+
+#[test]
+fn a_command_that_is_alone_is_refused_before_the_process_is_killed() {
+    let account = Account::new(BUDGET, None);
+    account.measure_with(Arc::new(|| 30 * MIB));
+    let mut work = Work::begin(&account, 0);
+    assert_eq!(ask(Purpose::Replies, 4), None);
+    while ask(Purpose::Replies, 10) == Some(Shortage::Temporary) {
+        work.wait();
+    }
+    assert_eq!(work.shortage(), Some(Shortage::Crowded));
 }
 
 #[test]

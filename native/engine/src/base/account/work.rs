@@ -229,10 +229,12 @@ impl State {
     fn check_process(&mut self, more: u64) -> Option<Shortage> {
         let wanted = self.used() + more;
         // A command that is alone starts again once, because its locks and its epoch keep evicted
-        // memory from being freed. After that it has nothing to wait for.
+        // memory from being freed. After that it may go nearer to the limit.
         let may_gain = self.exhaustions == 0
             || self.account.has_others(self.used() + self.queued + self.fetched);
-        if wanted <= SMALL_WORK_BYTES || !may_gain || !self.account.is_exhausted(more) {
+        let is_short =
+            || may_gain && self.account.is_exhausted(more) || self.account.is_at_limit(more);
+        if wanted <= SMALL_WORK_BYTES || !is_short() {
             return None;
         }
         self.wanted = self.wanted.max(wanted);
