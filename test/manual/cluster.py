@@ -186,7 +186,7 @@ def sharding(network: Network, pages: dict[str, Page]) -> None:
         example.text = f"echo y | {example.text}"
     shell.run(add, move, resume, change_rate)
     shell.expect(abort, "no move is in progress", status=1)
-    shell.run(dry_run, rebalance, "bin/ferricstore cluster status --per-slot")
+    shell.run(dry_run, rebalance, *page.section("The size of slots"))
     expect_service(old + new)
     shell.run(remove)
     for node in new:

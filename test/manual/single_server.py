@@ -140,4 +140,7 @@ def security(network: Network, pages: dict[str, Page]) -> None:
     assert send(f"AUTH {token}") == ["OK"]
     send(revoke.replace("fst_…", token))
     assert send(f"AUTH {token}")[0].startswith("WRONGPASS")
-    client.has_run = users.has_run = tokens.has_run = True
+    [limited] = page.section("Limit a user to some databases")
+    replies = send(f"{limited.text.strip()}\nAUTH cache a-long-password\nSELECT 1\nSELECT 3")
+    assert replies[:3] == ["OK"] * 3 and replies[3].startswith("NOPERM"), replies
+    client.has_run = users.has_run = tokens.has_run = limited.has_run = True
