@@ -218,7 +218,6 @@ fn load(
     let kept = if is_own_weight && has_pages(&entry) { wanted.min(from + count) } else { wanted };
     let share = |bytes: u64| bytes / len.max(1) as u64 * kept as u64;
     lookup.limit_reply(pages, || paged_bytes(&entry).map_or(0, share))?;
-    charge_copies(share(paged_bytes(&entry).unwrap_or(0) + entry.image_len() as u64))?;
     let (mut read_bytes, mut prune_at) = (0, MIN_PRUNED_BYTES);
     registry::elements(&entry, first, wanted, pages, &mut |element| {
         elements.push(element);
@@ -227,6 +226,8 @@ fn load(
             elements = first_sorted(&elements, kept, order, options)?;
             prune_at = prune_at.max(2 * (elements.bytes() + elements.len()));
         }
+        // Charged as they are read, because other requests use up the process's memory meanwhile.
+        charge_copies(elements.bytes() as u64)?;
         lookup.bound(read_bytes, MAX_COPY)
     })?;
     Ok(Loaded { elements, order, from, count })
