@@ -156,9 +156,11 @@ fn without_relay_mark<'a>(
     (&args[..args.len() - usize::from(is_relayed)], is_relayed)
 }
 
-/// The end of a command's time, which includes its waits.
+/// The end of a command's time, which includes its waits. After a wait for memory the time begins
+/// again: the query had finished within it, and such waits have their own bound.
 fn deadline(ctx: &Context<'_, '_>, timeout: Duration) -> Instant {
-    ctx.caller.session.stopped().unwrap_or_else(time::now) + timeout
+    let session = &ctx.caller.session;
+    session.running.restarted.or(session.stopped()).unwrap_or_else(time::now) + timeout
 }
 
 fn view_request<'c>(ctx: &Context<'c, '_>, timeout: Duration) -> ViewRequest<'c> {

@@ -2,6 +2,7 @@
 
 use ferric_commands::table::{CommandEntry, Trait};
 use ferric_engine::account::{self, Purpose, Shortage, Work};
+use ferric_runtime::time;
 
 use super::batch::Batch;
 use crate::base::control::Control;
@@ -40,6 +41,7 @@ impl Batch<'_> {
                     work.wait();
                     engine.make_room();
                 });
+                self.session.running.restarted = Some(time::now());
                 continue;
             }
             // The charge passes to the client without a gap, unless the application takes the reply.

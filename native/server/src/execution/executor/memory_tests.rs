@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ferric_engine::account::Purpose;
+use ferric_engine::account::{Charge, Purpose};
 use ferric_engine::io::sim::SimIo;
 use ferric_runtime::{sim, thread};
 
@@ -96,6 +96,26 @@ fn the_reply_of_a_search_is_charged_with_its_copies_for_http() {
     assert!(store.say(search).starts_with("220 "));
     store.session.set_http(256 * MIB);
     assert!(store.say(search).starts_with(REFUSED));
+}
+
+#[test]
+fn a_wait_for_the_memory_of_its_reply_does_not_time_a_search_out() {
+    sim::run(1, || {
+        let mut store = open_with(SimIo::new(), |options| {
+            options.max_memory = 64 << 20;
+            options.available_memory = Some(1 << 30);
+        });
+        store.write("FT.CREATE docs SCHEMA n NUMERIC");
+        let body = "x".repeat(100_000);
+        (0..60).for_each(|n| _ = store.say(&format!("HSET {n} n 1 body {body}")));
+        assert!(store.say("FT.SEARCH docs * LIMIT 0 0 TIMEOUT 60000").starts_with("60"));
+        // A command waits a second for clients to read their replies.
+        let mut unread = Charge::new(Purpose::Clients);
+        unread.set(store.server.engine().account(), 100 << 20);
+        let reply = store.say("FT.SEARCH docs * LIMIT 0 60 TIMEOUT 900");
+        assert!(reply.starts_with("60 "), "{reply:.200}");
+        assert!(store.server.engine().account().waits() > 0);
+    });
 }
 
 #[test]

@@ -50,6 +50,8 @@ pub(crate) struct Running {
     pub(super) monitor_lines: Vec<Arc<[u8]>>,
     /// When the command first stopped to be run again.
     stopped: Option<Instant>,
+    /// When it last started again after a wait for memory.
+    pub(crate) restarted: Option<Instant>,
     /// When the command began slow work, if it has since it last waited for the log.
     attempt_began: Option<Instant>,
     /// Held from a slow attempt that the log has delayed until the command is done.
