@@ -46,11 +46,12 @@ impl<'c> Batch<'c> {
     }
 
     /// Whether other groups will run the command, so that this group's limits do not apply to it.
+    /// Also true while its slot has no known owner: it then waits, and is admitted again.
     #[cold]
     pub(super) fn is_for_other_groups(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
-        let routes = self.groups.filter(|it| it.is_sharded && !self.session.forward.is_remote);
+        let routes = self.groups.filter(|it| it.is_strict && !self.session.forward.is_remote);
         let Some(routes) = routes else { return false };
-        let is_elsewhere = |slot| routes.ownership_of(slot) == Ownership::Elsewhere;
+        let is_elsewhere = |slot| routes.ownership_of(slot) != Ownership::Serves;
         match self.session.place_of(entry, args) {
             Ok(Place::Slot(slot)) => is_elsewhere(slot),
             Ok(Place::Keys) => {
@@ -58,7 +59,7 @@ impl<'c> Batch<'c> {
                 keys.iter().all(|key| is_elsewhere(slot_of(args[key.position])))
             }
             // A queued command without keys follows its transaction, whose EXEC is admitted too.
-            _ => self.session.multi().is_some() && !entry.is(Trait::Immediate),
+            _ => routes.is_sharded && self.session.multi().is_some() && !entry.is(Trait::Immediate),
         }
     }
 

@@ -71,6 +71,20 @@ fn the_leader_of_a_full_group_forwards_writes_for_other_groups() {
 }
 
 #[test]
+fn a_full_group_lets_a_write_wait_for_the_next_owner_of_its_slot() {
+    let mut world = World::new();
+    let mut client = Client::socket(&world, 0);
+    client.run(&mut world, &format!("SET b {}", "x".repeat(600_000)));
+    assert_eq!(client.run(&mut world, "CONFIG SET maxmemory 300000"), "OK");
+    let mut splitting = Splitting::new(&world, 0, UPPER);
+    splitting.run_until(&mut world, Splitting::PAUSED);
+    assert!(client.run(&mut world, "SET c 1").starts_with("OOM"));
+    assert_eq!(client.run(&mut world, "SET a 1"), "(waiting)");
+    splitting.run_until(&mut world, Splitting::STEPS);
+    assert_eq!(client.receive(&mut world, 1), "OK");
+}
+
+#[test]
 fn an_embedded_call_reaches_any_group() {
     let (mut world, []) = two_groups([]);
     for node in [0, 2, 3] {
