@@ -10,9 +10,10 @@ defmodule FerricStore.MixProject do
            |> List.last()
 
   # The product crates. Cargo.toml names each of them, so the package must contain them all. Cargo
-  # also insists on the crate that their tests depend on.
+  # also insists on the crates that their tests depend on.
   @crates ~w(archive bucket cluster commands config consensus engine fields load lua net nif rdb
-             resp runtime s3 search server sharding testing/support tools values volumes)
+             resp runtime s3 search server sharding testing/harness testing/support tools values
+             volumes)
 
   # scripts/release adds these to the package. A checkout has none, because its sources may differ
   # from those of the precompiled libraries.
