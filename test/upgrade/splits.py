@@ -12,7 +12,10 @@ KEYS = [f"key:{number}" for number in range(200)]
 ADVANCE = """
 alias FerricStore.{Cluster, Native}
 alias FerricStore.Cluster.{Groups, Membership, Splitter}
-:ok = Supervisor.terminate_child(Cluster.Supervisor, Splitter)
+# In 0.2.0 the supervisor has no name.
+call = {:supervisor, Cluster.Supervisor, 1}
+supervisor = Enum.find(Process.list(), &(:proc_lib.translate_initial_call(&1) == call))
+:ok = Supervisor.terminate_child(supervisor, Splitter)
 nodes = for text <- ~w(NODES), {:ok, it} = Membership.peer(text), do: {it.name, it.address}
 split = %{id: 7, slots: "SLOTS", nodes: nodes, trim_rate: 0, phase: :copying}
 record = fn -> Enum.find(Stream.repeatedly(&Groups.record/0), &match?({:ok, _}, &1)) end
