@@ -4,6 +4,8 @@
 //! executor's time slice. Work that may take long runs on dirty schedulers. A process that waits
 //! for the disk is notified by a message from the engine's own threads (see `waiting`).
 
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod allocator;
 mod atoms;
 mod catalog;
 mod cloud_tier;
