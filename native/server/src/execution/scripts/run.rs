@@ -182,6 +182,9 @@ fn interpret(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Faul
         interpreter.set_meter(None);
         reply.set_meter(None);
         inner.set_meter(None);
+        // The copy below takes over the charge of the commands' replies, so their buffer must go.
+        inner.truncate(0);
+        inner.shrink();
     }
     ctx.reply.raw(reply.as_slice());
     ctx.now_us = now_us;
