@@ -51,15 +51,16 @@ impl<'c> Batch<'c> {
     pub(super) fn is_for_other_groups(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
         let routes = self.groups.filter(|it| it.is_strict && !self.session.forward.is_remote);
         let Some(routes) = routes else { return false };
+        let keys = keys_of(entry, args).unwrap_or_default();
+        // A queued command without keys follows its transaction, whose EXEC is admitted too.
+        if keys.is_empty() && self.session.multi().is_some() && !entry.is(Trait::Immediate) {
+            return routes.is_sharded;
+        }
         let is_elsewhere = |slot| routes.ownership_of(slot) != Ownership::Serves;
         match self.session.place_of(entry, args) {
             Ok(Place::Slot(slot)) => is_elsewhere(slot),
-            Ok(Place::Keys) => {
-                let keys = keys_of(entry, args).unwrap_or_default();
-                keys.iter().all(|key| is_elsewhere(slot_of(args[key.position])))
-            }
-            // A queued command without keys follows its transaction, whose EXEC is admitted too.
-            _ => routes.is_sharded && self.session.multi().is_some() && !entry.is(Trait::Immediate),
+            Ok(Place::Keys) => keys.iter().all(|key| is_elsewhere(slot_of(args[key.position]))),
+            _ => false,
         }
     }
 
