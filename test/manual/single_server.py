@@ -54,6 +54,10 @@ def troubleshooting(network: Network, pages: dict[str, Page]) -> None:
     shell.start(doctor)
     status, report = shell.wait()
     assert status in (0, 1) and "running server" in report, report
+    [doctor] = pages["hardware"].section("Finding the limit")
+    shell.start(doctor)
+    _, report = shell.wait()
+    assert "disk limit" in report, report
 
 
 def damage(network: Network, pages: dict[str, Page]) -> None:
