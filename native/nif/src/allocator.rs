@@ -39,6 +39,7 @@ fn map(size: usize) -> *mut u8 {
 // SAFETY: a block's layout alone decides where it comes from, and callers pass the same layout when
 // they resize or free it. Mappings are aligned to a page.
 unsafe impl GlobalAlloc for Allocator {
+    // SAFETY: the caller guarantees that the size is not zero.
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         if is_mapped(layout.size(), layout.align()) {
@@ -48,6 +49,7 @@ unsafe impl GlobalAlloc for Allocator {
         unsafe { System.alloc(layout) }
     }
 
+    // SAFETY: as for `alloc`. A new mapping is zeroed.
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         if is_mapped(layout.size(), layout.align()) {
@@ -57,6 +59,7 @@ unsafe impl GlobalAlloc for Allocator {
         unsafe { System.alloc_zeroed(layout) }
     }
 
+    // SAFETY: the caller guarantees that the block has come from here, with this layout.
     #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         if is_mapped(layout.size(), layout.align()) {
@@ -68,6 +71,7 @@ unsafe impl GlobalAlloc for Allocator {
         }
     }
 
+    // SAFETY: as for `dealloc`, and the new size is not zero. A failure leaves the block intact.
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         match (is_mapped(layout.size(), layout.align()), is_mapped(size, layout.align())) {
