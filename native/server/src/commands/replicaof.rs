@@ -222,7 +222,14 @@ fn change(
     }
     let keys = Keys::new(ctx.access);
     let mut locked = keys.lock(ctx.access)?;
-    let Some(Records { source, position }) = edit(keys.read(&mut locked)?)? else { return Ok(()) };
+    let mut records = keys.read(&mut locked)?;
+    // The operator reacts to the status, which shows a stop before it is stored.
+    if let Some(Records { position, .. }) = &mut records
+        && server.node.migration.shows_stop(position.id)
+    {
+        position.link = Link::Stopped;
+    }
+    let Some(Records { source, position }) = edit(records)? else { return Ok(()) };
     let (id, timeline) = (fastrand::u64(1..), server.engine().timeline().0);
     let position = Position { id, timeline, ..position.with_link(Link::Connecting) };
     let (address, records) = (source.address(), Records { source, position });

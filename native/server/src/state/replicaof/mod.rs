@@ -13,7 +13,7 @@ use ferric_runtime::sync::{Condvar, Mutex};
 use crate::base::job::Done;
 use crate::state::transactions::Multi;
 use connection::Connection;
-use records::{Position, Records, Source};
+use records::{Link, Position, Records, Source};
 
 /// A node's in-memory view of its migration.
 #[derive(Default)]
@@ -41,6 +41,12 @@ impl State {
             self.changed.notify_all();
         }
         view.records = records;
+    }
+
+    /// Whether the status shows that the migration with this ID waits for its operator.
+    pub(crate) fn shows_stop(&self, id: u64) -> bool {
+        let is_stopped = |it: &Records| it.position.id == id && it.position.link == Link::Stopped;
+        self.view.lock().records.as_ref().is_some_and(is_stopped)
     }
 
     /// Stops receiving, and calls `done` once everything received so far is applied, or cannot be.

@@ -9,7 +9,7 @@ use ferric_runtime::thread;
 
 use super::*;
 use crate::base::control::Control;
-use crate::state::replicaof::records::Data;
+use crate::state::replicaof::records::{Consent, Data};
 
 const RESUME: &str = "FERRICSTORE.FOLLOW RESUME";
 const RESYNC: &str = "FERRICSTORE.FOLLOW RESUME RESYNC";
@@ -268,6 +268,22 @@ fn a_source_that_returns_empty_or_older_overwrites_nothing() {
     standby.run(RESYNC);
     pass(&empty, &standby, "PING");
     assert_eq!(standby.run("DBSIZE"), ":0\r\n");
+}
+
+#[test]
+fn resync_accepts_another_store_as_soon_as_the_status_shows_the_stop() {
+    let (_source, standby, address) = pair("SET k old", "PING");
+    address.cut(&standby);
+    // An unanswered handshake keeps the migration's thread from changing the status.
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let port = silent.local_addr().expect("an address").port();
+    succeed(&standby, &format!("REPLICAOF 127.0.0.1 {port}"));
+    let _connection = silent.accept().expect("a connection");
+    let view = &standby.server.node.migration.view;
+    view.lock().records.as_mut().expect("a migration").position.link = Link::Stopped;
+    assert_eq!(standby.run(RESYNC), OK);
+    let position = standby.until(|_| true);
+    assert!(position.is_standby && position.consent == Consent::Anything, "{position:?}");
 }
 
 #[test]
