@@ -333,6 +333,8 @@ impl Worker {
             | Err(
                 CompactionError::Halted | CompactionError::NoSpace | CompactionError::Unavailable,
             ) => {}
+            // The leadership has passed during the round, and the new leader rewrites the value.
+            Err(CompactionError::Unwritten) if self.shared.core.log.follows() => {}
             Err(error) => {
                 if matches!(error, CompactionError::Io(error) if is_full(error)) {
                     self.disk.note_out_of_space();
