@@ -70,5 +70,5 @@ pub fn wrong_arity(command: &str) -> Fault {
 /// Truncates an argument at the first NUL, as Redis does when it quotes one as a C string in an
 /// error.
 pub fn as_c_string(arg: &[u8]) -> &[u8] {
-    arg.split(|&byte| byte == 0).next().unwrap_or_default()
+    &arg[..memchr::memchr(0, arg).unwrap_or(arg.len())]
 }
