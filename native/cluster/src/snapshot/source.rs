@@ -59,7 +59,8 @@ impl Source {
         // The receiver gets remote segments whole, straight from the bucket.
         let io = &remote.view(Arc::clone(io));
         let backup = Backup { io: Arc::clone(io), dir, engine: Arc::downgrade(&engine) };
-        let pacer = engine.pacer();
+        // The cluster lacks a copy meanwhile, and the log that the receiver needs next keeps growing.
+        let pacer = engine.pacer().urgent();
         drop(engine);
         let mut files = Vec::new();
         for path in io.list(&backup.dir).map_err(Error::disk(&backup.dir))? {

@@ -458,7 +458,7 @@ impl Engine {
 
     /// The pace of background I/O.
     pub fn pacer(&self) -> crate::Pacer {
-        crate::Pacer(Arc::downgrade(&self.core.log))
+        crate::Pacer::new(&self.core.log)
     }
 
     /// Bytes written and not yet durable.

@@ -21,20 +21,33 @@ const STEP_BYTES: usize = 256 << 10;
 /// Gives work outside the engine the pace of its background work. It does not keep the store open,
 /// and the default never waits.
 #[derive(Clone, Default)]
-pub struct Pacer(pub(crate) Weak<Log>);
+pub struct Pacer {
+    log: Weak<Log>,
+    is_urgent: bool,
+}
 
 impl Pacer {
+    pub(crate) fn new(log: &Arc<Log>) -> Pacer {
+        Pacer { log: Arc::downgrade(log), is_urgent: false }
+    }
+
+    /// The pace of work that has to catch up with the log, however busy the disk is.
+    #[must_use]
+    pub fn urgent(self) -> Pacer {
+        Pacer { is_urgent: true, ..self }
+    }
+
     /// The same file, whose reads and writes yield to commits.
     pub fn file(&self, file: Arc<dyn File>) -> Arc<dyn File> {
-        match self.0.upgrade() {
-            Some(log) => log.paced(file, false),
+        match self.log.upgrade() {
+            Some(log) => log.paced(file, self.is_urgent),
             None => file,
         }
     }
 
     /// Waits until the next step may begin, and returns how many of `bytes` it may transfer.
     pub fn next_step(&self, bytes: usize) -> usize {
-        self.0.upgrade().map_or(bytes, |log| log.next_step(bytes, false))
+        self.log.upgrade().map_or(bytes, |log| log.next_step(bytes, self.is_urgent))
     }
 }
 
