@@ -138,6 +138,7 @@ impl Engine {
         let woken = sweeper.clone();
         let wake = move || woken.upgrade().iter().for_each(|sweeper| sweeper.wake());
         self.account().on_growth(Box::new(wake.clone()));
+        self.core.log.watch_memory(self.account());
         self.core.log.on_advance(options.max_memory / BUDGET_CHECKS, Box::new(wake));
         let compaction = maintainer.clone();
         self.core.log.admission.on_demand(Box::new(move || {

@@ -60,6 +60,7 @@ pub(crate) fn run(shared: &Mutex<Committer>) {
         let is_waiting = !shared.lock().waiting.is_empty();
         let stopping = log.wait_for_work(is_waiting, last_sync);
         log.pacing.wait();
+        log.wait_for_memory();
         let mut committer = shared.lock();
         log.has_unwritten_frames.store(false, Ordering::SeqCst);
         committer.commit_or_fail(Submission::Queued);
@@ -92,6 +93,7 @@ pub(crate) fn sync_here(shared: &Mutex<Committer>) -> bool {
     // With deferred syncs, this thread has clients that must not wait for the disk.
     if committer.log.defers_syncs()
         || committer.should_delegate()
+        || committer.log.lacks_memory()
         || committer.log.is_shared() && committer.log.pacing.holds()
     {
         committer.log.kick_now();

@@ -26,6 +26,7 @@ mod pacing;
 mod pipeline;
 mod prefault;
 mod publish;
+mod reclamation;
 mod recycling;
 pub(crate) mod remote_file;
 pub(crate) mod remote_view;
@@ -73,6 +74,7 @@ use pacing::Pacing;
 pub(crate) use prefault::Prefaulter;
 pub(crate) use publish::UncommittedFrames;
 use publish::{Advanced, Pending};
+use reclamation::Reclamation;
 use recycling::BufferPool;
 use reservation::{Claim, Reservation};
 use runway::Runway;
@@ -199,6 +201,7 @@ pub(crate) struct Log {
     replication: Option<Arc<dyn Replication>>,
     pending: Mutex<Pending>,
     pacing: Pacing,
+    reclamation: Reclamation,
     confirmations: Option<Confirmations>,
     barriers: Barriers,
     /// The end of the frames that were not known to be committed when the store was opened.
@@ -255,6 +258,7 @@ impl Log {
             durability: settings.durability,
             max_undurable: settings.max_undurable.min(settings.max_memory / UNDURABLE_PART),
             longest_delayed: AtomicU64::new(0),
+            reclamation: Reclamation::default(),
             waiters_called: Arc::clone(&settings.waiters_called),
             reservation,
             tail: Mutex::new(tail),

@@ -66,7 +66,8 @@ impl Committer {
             if started < depth && started == self.waiting.len() && self.log.failure().is_none() {
                 let left = self.writer.time_to_next();
                 let is_wanted = || !self.log.defers_syncs() || self.log.handover.take_hurry();
-                if left.is_zero() && is_wanted() && self.log.has_work() {
+                if left.is_zero() && !self.log.lacks_memory() && is_wanted() && self.log.has_work()
+                {
                     self.waiting.extend(self.log.take_frames());
                 }
                 timeout = Some(if left.is_zero() { self.writer.poll_interval() } else { left });

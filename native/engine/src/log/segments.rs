@@ -483,7 +483,7 @@ impl Drop for Released {
 }
 
 /// Frees memory when no reader can be using it, on the thread that drains the deferred free queue.
-fn retire<T: Send + Sync + 'static>(
+pub(super) fn retire<T: Send + Sync + 'static>(
     old: Option<Arc<T>>,
     guard: Guard,
     deferred_free: &DeferredFree,

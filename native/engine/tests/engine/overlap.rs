@@ -10,7 +10,7 @@ use ferric_engine::replica::{FrameInfo, Replication};
 use ferric_engine::{Durability, Engine, Options, tools};
 use ferric_runtime::sim::{Simulation, probe};
 use ferric_runtime::sync::Mutex;
-use ferric_runtime::thread;
+use ferric_runtime::{thread, time};
 use ferric_test_support::Receive;
 
 use crate::common::watch::merge;
@@ -270,6 +270,43 @@ fn background_work_goes_in_small_steps_only_beside_commits() {
     assert!(found == bytes);
     thread::sleep(Duration::from_secs(1));
     assert_eq!(engine.pacer().next_step(bytes.len()), bytes.len());
+}
+
+#[test]
+fn urgent_work_keeps_its_pace_while_commits_queue() {
+    let _simulation = simulated();
+    let io = slow_disk();
+    let engine = open(&io);
+    let [usual, urgent] = [engine.pacer(), engine.pacer().urgent()].map(|pacer| {
+        warm_up(&engine);
+        io.set_latency(Arc::new(|_| 4 * LATENCY));
+        let started = time::now();
+        for _ in 0..100 {
+            assert!(wait(&engine, put(&engine, b"key", b"value").expect("put")));
+            pacer.next_step(1 << 20);
+        }
+        time::since(started)
+    });
+    assert!(urgent < usual / 2, "{urgent:?} against {usual:?}");
+}
+
+#[test]
+fn commits_slow_down_while_a_reader_keeps_their_memory_in_a_full_process() {
+    const MIB: u64 = 1 << 20;
+    let _simulation = simulated();
+    let [ample, full] = [1000 * MIB, 40 * MIB].map(|free| {
+        let options =
+            Options { free_memory: Some(Arc::new(move || free)), ..options(&slow_disk()) };
+        let engine = Engine::open(options).expect("it opens");
+        let _reader = crossbeam_epoch::pin();
+        let started = time::now();
+        while engine.durable() < 8 * MIB {
+            let value: Vec<u8> = (0..50_000).map(|_| fastrand::u8(..)).collect();
+            assert!(wait(&engine, put(&engine, b"key", &value).expect("put")));
+        }
+        time::since(started)
+    });
+    assert!(full > ample + Duration::from_secs(2), "{full:?} against {ample:?}");
 }
 
 #[test]

@@ -199,6 +199,14 @@ impl Account {
         bytes > (self.budget.load(Relaxed) / 8).max(SMALL_WORK_BYTES)
     }
 
+    /// Whether the process is near its limit, now that it has grown by bytes that have no charge.
+    pub(crate) fn is_low_after(&self, growth: u64) -> bool {
+        self.gauge.get().is_some_and(|gauge| {
+            gauge.note_change(0, growth);
+            gauge.lacks(0, SHARED_FREE_BYTES)
+        })
+    }
+
     fn total(&self) -> u64 {
         self.charged.iter().map(|bytes| bytes.load(Relaxed)).sum()
     }

@@ -112,6 +112,17 @@ fn a_command_that_is_alone_is_refused_before_the_process_is_killed() {
 }
 
 #[test]
+fn a_second_buffer_is_refused_below_the_peak_of_the_first_if_its_memory_is_gone() {
+    static FREE: AtomicU64 = AtomicU64::new(120 * MIB);
+    let account = Account::new(BUDGET, None);
+    account.measure_with(Arc::new(|| FREE.load(Relaxed)));
+    let _work = Work::begin(&account, 0);
+    assert_eq!(ask(Purpose::Copies, 40), None);
+    FREE.store(30 * MIB, Relaxed);
+    assert_eq!((1..10).find_map(|mib| ask(Purpose::Copies, mib)), Some(Shortage::Temporary));
+}
+
+#[test]
 fn the_heap_is_trimmed_only_while_the_process_grows_near_its_limit() {
     static FREE: AtomicU64 = AtomicU64::new(0);
     static TRIMS: AtomicU64 = AtomicU64::new(0);

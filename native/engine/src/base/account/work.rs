@@ -60,6 +60,8 @@ struct State {
     account: Arc<Account>,
     /// The charges for [`Purpose::OF_WORK`]: the peak of each in this attempt.
     parts: [u64; Purpose::OF_WORK.len()],
+    /// What each was last granted, which is below the peak after a buffer was freed.
+    held: [u64; Purpose::OF_WORK.len()],
     /// What the command holds through other charges: its input, and its working set.
     queued: u64,
     fetched: u64,
@@ -83,6 +85,7 @@ impl Work {
         RUNNING.set(Some(State {
             account: Arc::clone(account),
             parts: Default::default(),
+            held: Default::default(),
             queued,
             fetched: 0,
             largest_value: 0,
@@ -187,16 +190,18 @@ impl State {
         }
         let bytes = bytes.next_multiple_of(STEP_BYTES);
         let more = bytes.saturating_sub(self.parts[purpose as usize]);
+        // Others may have taken what the command has freed, so growth counts below the peak too.
+        let growth = bytes.saturating_sub(self.held[purpose as usize]);
         let reserved = match purpose {
             Purpose::Reserved => 0,
             _ => self.parts[Purpose::Reserved as usize],
         };
-        if may_refuse && more > 0 {
+        if may_refuse && growth > 0 {
             if more > reserved {
                 self.wanted = self.charged() + more - reserved;
                 self.shortage = self.check(more - reserved);
             }
-            self.shortage = self.shortage.or_else(|| self.check_process(more));
+            self.shortage = self.shortage.or_else(|| self.check_process(more, growth));
             if self.shortage.is_some() {
                 return false;
             }
@@ -204,7 +209,10 @@ impl State {
         if more > 0 {
             self.set(Purpose::Reserved, reserved.saturating_sub(more));
             self.set(purpose, bytes);
+        } else if growth > 0 {
+            self.account.note_change(0, growth);
         }
+        self.held[purpose as usize] = bytes;
         true
     }
 
@@ -224,16 +232,17 @@ impl State {
         (may_evict && !self.account.has_room_for(more)).then_some(Shortage::Temporary)
     }
 
-    /// What keeps the process from growing by `more` bytes. They may be reserved and yet be gone,
-    /// because clients' buffers and search queries grow without a reservation.
-    fn check_process(&mut self, more: u64) -> Option<Shortage> {
+    /// What keeps the process from taking `growth` bytes, of which `more` are not charged yet. They
+    /// may be reserved and yet be gone, because clients' buffers and search queries grow without a
+    /// reservation.
+    fn check_process(&mut self, more: u64, growth: u64) -> Option<Shortage> {
         let wanted = self.used() + more;
         // A command that is alone starts again once, because its locks and its epoch keep evicted
         // memory from being freed. After that it may go nearer to the limit.
         let may_gain = self.exhaustions == 0
             || self.account.has_others(self.used() + self.queued + self.fetched);
         let is_short =
-            || may_gain && self.account.is_exhausted(more) || self.account.is_at_limit(more);
+            || may_gain && self.account.is_exhausted(growth) || self.account.is_at_limit(growth);
         if wanted <= SMALL_WORK_BYTES || !is_short() {
             return None;
         }
@@ -298,6 +307,7 @@ impl State {
 
     fn set(&mut self, purpose: Purpose, bytes: u64) {
         let old = std::mem::replace(&mut self.parts[purpose as usize], bytes);
+        self.held[purpose as usize] = bytes;
         self.account.replace(purpose, old, bytes);
     }
 }

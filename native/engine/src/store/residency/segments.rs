@@ -103,6 +103,7 @@ impl Core {
         let all_fits = warm.len() == count && !sealed.iter().any(|it| it.is_remote);
         self.residency.memory().all_fits.store(all_fits, Ordering::Relaxed);
         self.evict_segments(&sealed, &warm);
+        self.log.note_evicted(durable);
         self.maintain_names();
         self.limit_cache(cache, stopping);
         self.load_segments(&sealed, &warm, stopping);

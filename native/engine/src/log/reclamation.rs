@@ -1,0 +1,89 @@
+//! Slows commits down while the memory of earlier ones cannot be freed and the process has little
+//! left.
+//!
+//! A long command keeps its epoch, and may block the budget's round with a lock. All that other
+//! clients write meanwhile stays in memory. A slower committer holds them back as a slow disk does.
+//! It never stops, because the long command may itself be waiting for a commit.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use ferric_runtime::{thread, time};
+
+use super::Log;
+use super::segments::retire;
+use crate::Lsn;
+use crate::base::account::Account;
+
+/// Commits may always be this far ahead of the memory that has been freed.
+const MAX_UNRECLAIMED_BYTES: u64 = 4 << 20;
+/// The pace beyond that, in bytes per second, and the longest delay of one commit.
+const SLOW_RATE: f64 = (1 << 20) as f64;
+const MAX_DELAY: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// How far the budget has taken effect on the log's memory.
+#[derive(Default)]
+pub(super) struct Reclamation {
+    account: OnceLock<Arc<Account>>,
+    /// What the budget has evicted below this position has been freed.
+    reclaimed: Arc<AtomicU64>,
+    /// The position up to which the account knows of the log's growth.
+    reported: AtomicU64,
+}
+
+/// Follows evicted memory through the epoch and the queue, and advances the position behind it.
+struct Marker {
+    reclaimed: Arc<AtomicU64>,
+    position: Lsn,
+}
+
+impl Drop for Marker {
+    fn drop(&mut self) {
+        self.reclaimed.fetch_max(self.position, Relaxed);
+    }
+}
+
+impl Log {
+    /// Sets the account that measures the process. Call it once, before the first write.
+    pub(crate) fn watch_memory(&self, account: &Arc<Account>) {
+        self.reclamation.reclaimed.fetch_max(self.durable(), Relaxed);
+        let _ = self.reclamation.account.set(Arc::clone(account));
+    }
+
+    /// Notes that the budget has evicted all that it does not keep below `position`.
+    pub(crate) fn note_evicted(&self, position: Lsn) {
+        let reclaimed = Arc::clone(&self.reclamation.reclaimed);
+        if position > reclaimed.load(Relaxed) {
+            let marker = Arc::new(Marker { reclaimed, position });
+            retire(Some(marker), crossbeam_epoch::pin(), &self.deferred_free);
+        }
+    }
+
+    /// Whether the next commit has to [wait](Log::wait_for_memory).
+    pub(super) fn lacks_memory(&self) -> bool {
+        let Reclamation { account, reclaimed, reported } = &self.reclamation;
+        let durable = self.durable();
+        let reclaimed = reclaimed.load(Relaxed);
+        durable > reclaimed + MAX_UNRECLAIMED_BYTES
+            && account.get().is_some_and(|account| {
+                let known = reported.swap(durable, Relaxed).max(reclaimed);
+                account.is_low_after(durable.saturating_sub(known))
+            })
+    }
+
+    /// Delays a commit in proportion to its size, or until there is memory again.
+    pub(super) fn wait_for_memory(&self) {
+        let mut since = None;
+        while self.lacks_memory() && !self.is_stopping() {
+            let bytes = self.written().saturating_sub(self.submitted.load(Relaxed));
+            let delay = Duration::from_secs_f64(bytes as f64 / SLOW_RATE).min(MAX_DELAY);
+            if time::since(*since.get_or_insert_with(time::now)) >= delay {
+                return;
+            }
+            thread::sleep(POLL_INTERVAL);
+        }
+    }
+}
