@@ -124,6 +124,8 @@ fuzz_target!(|data: &[u8]| {
     frame[..64].copy_from_slice(&header);
     let path = Path::new("/store/segment-000000000000");
     let file = io.open(path, OpenMode::Create).expect("create");
+    // A shorter file would be refused as an incomplete copy.
+    file.fill_zero(1 << SHIFT).expect("fill");
     file.write_durable(&segment_header(log_id), 0).expect("write");
     file.write_durable(&frame, BLOCK as u64).expect("write");
 
