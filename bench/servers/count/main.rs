@@ -36,9 +36,11 @@ const DURABLE_SHARE: usize = 20;
 const UNPIPELINED: (usize, usize) = (2000, 1);
 const PIPELINED: (usize, usize) = (1000, 16);
 
-/// The workloads whose traces are counted, and the duration of their phases.
+/// The workloads whose traces are counted. A job costs more in a short queue, so their phases
+/// end after a number of jobs, which any machine reaches in that time.
 const QUEUES: [&str; 2] = ["bullmq", "sidekiq"];
-const TRACE_MS: u32 = 300;
+const TRACE_JOBS: u32 = 2000;
+const TRACE_MS: u32 = 60_000;
 
 const BUDGETS: &str = "bench/instruction-budgets.txt";
 
@@ -192,7 +194,7 @@ fn observe_queues(server: &mut ProfiledServer) -> Result<Vec<Count>, Failure> {
     let mut counts = Vec::new();
     for workload in WORKLOADS.iter().filter(|workload| QUEUES.contains(&workload.name)) {
         let mut name = String::new();
-        replay(server.port, &workload.trace(TRACE_MS)?, |line| match line {
+        replay(server.port, &workload.with_jobs(TRACE_JOBS).trace(TRACE_MS)?, |line| match line {
             Line::Begin(phase) => {
                 name = format!("{}: {phase}", workload.name);
                 server.begin()

@@ -22,7 +22,8 @@ impl Workload {
     /// # Errors
     /// The program cannot be installed, or fails.
     pub fn trace(&self, milliseconds: u32) -> Result<Vec<u8>, Failure> {
-        let path = Path::new(TRACES).join(format!("{}-{milliseconds}ms.trace", self.name));
+        let jobs = self.max_jobs.map(|count| format!("-{count}")).unwrap_or_default();
+        let path = Path::new(TRACES).join(format!("{}-{milliseconds}ms{jobs}.trace", self.name));
         if !path.exists() && !record::record(self, f64::from(milliseconds) / 1e3, &path)? {
             fs::remove_file(&path)?;
             let name = self.name;

@@ -20,16 +20,17 @@ pub struct Workload {
     pub name: &'static str,
     folder: &'static str,
     program: &'static str,
+    pub(super) max_jobs: Option<u32>,
 }
 
 /// All workloads.
 pub const WORKLOADS: [Workload; 6] = [
-    Workload { name: "bullmq", folder: "node", program: "bullmq.js" },
-    Workload { name: "sidekiq", folder: "ruby", program: "sidekiq.rb" },
-    Workload { name: "celery", folder: "python", program: "celery_tasks.py" },
-    Workload { name: "sessions", folder: "node", program: "sessions.js" },
-    Workload { name: "limiter", folder: "node", program: "limiter.js" },
-    Workload { name: "cache", folder: "node", program: "cache.js" },
+    Workload::new("bullmq", "node", "bullmq.js"),
+    Workload::new("sidekiq", "ruby", "sidekiq.rb"),
+    Workload::new("celery", "python", "celery_tasks.py"),
+    Workload::new("sessions", "node", "sessions.js"),
+    Workload::new("limiter", "node", "limiter.js"),
+    Workload::new("cache", "node", "cache.js"),
 ];
 
 /// A line of a program's output.
@@ -52,6 +53,16 @@ impl Drop for Running {
 }
 
 impl Workload {
+    const fn new(name: &'static str, folder: &'static str, program: &'static str) -> Workload {
+        Workload { name, folder, program, max_jobs: None }
+    }
+
+    /// The same program, whose phases also end after this many jobs. Only for BullMQ and Sidekiq.
+    #[must_use]
+    pub fn with_jobs(&self, count: u32) -> Workload {
+        Workload { max_jobs: Some(count), ..*self }
+    }
+
     /// Runs the program against the server at `port`, with phases of `seconds`. Returns whether it
     /// could be installed.
     ///
@@ -70,6 +81,7 @@ impl Workload {
             .arg(self.program)
             .env("SERVER_PORT", port.to_string())
             .env("SECONDS", seconds.to_string())
+            .envs(self.max_jobs.map(|count| ("MAX_JOBS", count.to_string())))
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .spawn()?;

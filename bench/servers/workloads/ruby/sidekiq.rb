@@ -5,11 +5,26 @@ require "sidekiq/launcher"
 
 THREADS = 10
 SECONDS = Float(ENV.fetch("SECONDS"))
+MAX_JOBS = ENV.key?("MAX_JOBS") ? Integer(ENV["MAX_JOBS"]) : Float::INFINITY
 STORE = { url: "redis://127.0.0.1:#{ENV.fetch('SERVER_PORT')}/0" }
 
 Sidekiq.logger.level = Logger::ERROR
 Sidekiq.options.merge!(concurrency: THREADS, queues: ["default"])
 Sidekiq.configure_server { |config| config.redis = STORE }
+
+# The client writes each command of a pipeline separately. How many packets arrive then depends on
+# the machine's load, and would change the instructions of a counted job.
+module WholePipelines
+  def write(command)
+    (@unsent ||= []) << build_command(command).b
+  end
+
+  def read
+    @sock.write(@unsent.slice!(0..).join) unless @unsent.empty?
+    super
+  end
+end
+Redis::Connection::Ruby.prepend(WholePipelines) if MAX_JOBS.finite?
 
 class Welcome
   include Sidekiq::Worker
@@ -34,7 +49,7 @@ def push
   puts "begin jobs pushed"
   pushed = 0
   finish = now + SECONDS
-  while now < finish
+  while now < finish && pushed < MAX_JOBS
     pushed += 1
     Welcome.perform_async(pushed, "en")
   end
