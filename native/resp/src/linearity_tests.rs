@@ -111,3 +111,14 @@ fn an_unauthenticated_client_has_little_spare_capacity() {
         assert!(spare <= 9 << 10, "{spare} bytes too much in pieces of {chunk}");
     }
 }
+
+#[test]
+fn a_command_of_many_long_arguments_has_little_spare_capacity() {
+    let stream = command(&vec![vec![b'x'; 1 << 20]; 40]);
+    let mut decoder = Decoder::new();
+    for bytes in stream[..stream.len() - 1].chunks(65536) {
+        assert!(matches!(decoder.feed(bytes, &Limits::default()).next(), Step::Incomplete { .. }));
+        let limit = decoder.buffered().max(16 << 20) / 4 * 5;
+        assert!(decoder.allocated() <= limit, "{} for {}", decoder.allocated(), decoder.buffered());
+    }
+}
