@@ -4,12 +4,15 @@ use std::sync::Arc;
 
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Amount, Census, Engine, ManualClock, Meta, Options, WriteError};
-use ferric_test_support::{seeds, wait_until};
+use ferric_runtime::sim::Simulation;
+use ferric_test_support::{first_seed, seeds, wait_until};
 
 use crate::common::rng::Rng;
 use crate::common::tally::{assert_near, counted, kept, read, step};
 use crate::common::watch::{checkpoint, merge};
-use crate::common::{NOW, key, model, options, quiet, run, simulated, wait, wait_for_space, write};
+use crate::common::{
+    NOW, key, model, one_processor, options, quiet, run, simulated, wait, wait_for_space, write,
+};
 
 fn store(engine: &Engine, name: &str, value: &[u8], expiry_ms: u64) {
     while let Err(error) = run(engine, NOW, |access| {
@@ -119,7 +122,8 @@ fn compressed_values_count_by_their_original_length_also_after_a_restart() {
 
 #[test]
 fn a_store_that_takes_only_what_fits_keeps_taking_other_writes() {
-    let _simulation = simulated();
+    // Never on real threads, whose timing decides how much of the disk the frames' padding takes.
+    let _simulation = (one_processor(), Simulation::start(first_seed()));
     for (disk_bytes, max_index, name_len) in [(4 << 20, 1 << 30, 400), (1 << 30, 600_000, 8)] {
         let io = SimIo::new();
         io.disk_full_after(disk_bytes);
