@@ -60,7 +60,7 @@ pub(crate) fn run(shared: &Mutex<Committer>) {
         let is_waiting = !shared.lock().waiting.is_empty();
         let stopping = log.wait_for_work(is_waiting, last_sync);
         log.pacing.wait();
-        log.wait_for_memory();
+        log.wait_for_memory(0);
         let mut committer = shared.lock();
         log.has_unwritten_frames.store(false, Ordering::SeqCst);
         committer.commit_or_fail(Submission::Queued);

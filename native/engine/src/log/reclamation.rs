@@ -19,9 +19,10 @@ use crate::base::account::Account;
 
 /// Commits may always be this far ahead of the memory that has been freed.
 const MAX_UNRECLAIMED_BYTES: u64 = 4 << 20;
-/// The pace beyond that, in bytes per second, and the longest delay of one commit.
+/// The pace beyond that, in bytes per second.
 const SLOW_RATE: f64 = (1 << 20) as f64;
-const MAX_DELAY: Duration = Duration::from_secs(3);
+/// The longest delay of one commit. A longer one would look like a stalled disk.
+const MAX_DELAY: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// How far the budget has taken effect on the log's memory.
@@ -63,7 +64,7 @@ impl Log {
     }
 
     /// Whether the next commit has to [wait](Log::wait_for_memory).
-    pub(super) fn lacks_memory(&self) -> bool {
+    pub(crate) fn lacks_memory(&self) -> bool {
         let Reclamation { account, reclaimed, reported } = &self.reclamation;
         let durable = self.durable();
         let reclaimed = reclaimed.load(Relaxed);
@@ -74,11 +75,12 @@ impl Log {
             })
     }
 
-    /// Delays a commit in proportion to its size, or until there is memory again.
-    pub(super) fn wait_for_memory(&self) {
+    /// Delays a commit in proportion to its size, or until there is memory again. A follower passes
+    /// the bytes that it has `received`, because they are not in its log yet.
+    pub(crate) fn wait_for_memory(&self, received: u64) {
         let mut since = None;
         while self.lacks_memory() && !self.is_stopping() {
-            let bytes = self.written().saturating_sub(self.submitted.load(Relaxed));
+            let bytes = received + self.written().saturating_sub(self.submitted.load(Relaxed));
             let delay = Duration::from_secs_f64(bytes as f64 / SLOW_RATE).min(MAX_DELAY);
             if time::since(*since.get_or_insert_with(time::now)) >= delay {
                 return;

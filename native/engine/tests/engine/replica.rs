@@ -12,7 +12,7 @@ use ferric_engine::replica::{FrameInfo, Identity, LogEnd, ReceiveError, Replicat
 use ferric_engine::{Engine, Format, Op, Options, SOURCE_KEY, WriteError};
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::sync::Mutex;
-use ferric_runtime::{sim, thread};
+use ferric_runtime::{sim, thread, time};
 use ferric_test_support::{Deadline, wait_until};
 
 use crate::common::chains::{self, Lists};
@@ -751,4 +751,21 @@ fn a_follower_keeps_the_same_tallies_as_its_leader() {
         pair.replicate(lsn.expect("written"), 9);
         assert_eq!(kept(&pair.follower.engine), kept(&pair.leader.engine));
     }
+}
+
+#[test]
+fn a_follower_slows_down_while_a_reader_keeps_its_frames_in_a_full_process() {
+    let _simulation = simulated();
+    let mut pair = Pair::new();
+    pair.follower = Node::with(SimIo::new(), |options| {
+        options.identity = Some(pair.leader.engine.identity());
+        options.free_memory = Some(Arc::new(|| 40 << 20));
+    });
+    let _reader = crossbeam_epoch::pin();
+    let started = time::now();
+    while pair.follower.engine.durable() < 8 << 20 {
+        let value: Vec<u8> = (0..50_000).map(|_| fastrand::u8(..)).collect();
+        pair.replicate(put(&pair.leader.engine, b"key", &value).expect("put"), 1);
+    }
+    assert!(time::since(started) > Duration::from_secs(2));
 }

@@ -41,14 +41,17 @@ impl Engine {
                 started.unwrap_or((Vec::new(), Err(ReceiveError::NotFollowing)));
             Batch { frames, received, outcome }
         };
+        let log = &self.core().log;
+        log.wait_for_memory(first.as_ref().len() as u64);
         let mut batches = VecDeque::from([start(first)]);
         while let Some(oldest) = batches.pop_front() {
             let last = oldest.received.last().map_or(0, |it| it.at.number);
             let is_whole = batches.back().unwrap_or(&oldest).outcome.is_ok();
+            let takes_more = is_whole && !log.lacks_memory();
             let is_written = self.with_committer(|committer| {
                 // One more than the leader has in flight, since its frames arrive unevenly.
                 let depth = committer.depth();
-                committer.finish_received(last, is_whole && depth > 1 && batches.len() < depth)
+                committer.finish_received(last, takes_more && depth > 1 && batches.len() < depth)
             });
             match is_written.unwrap_or(Err(ReceiveError::NotFollowing)) {
                 Ok(true) => self.enter_batch(oldest)?,
