@@ -180,6 +180,11 @@ fn a_copy_of_the_seed_survives_a_power_cut_while_a_snapshot_replaces_it() {
 }
 
 #[test]
+fn a_compaction_outlasts_two_seconds_without_a_commit() {
+    hold_invariants(Kind::Real, 2_000_000_269..2_000_000_270);
+}
+
+#[test]
 fn a_disk_is_healthy_as_soon_as_it_has_space_again() {
     hold_invariants(Kind::Model, 1097..1098);
 }

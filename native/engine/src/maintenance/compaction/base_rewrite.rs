@@ -20,6 +20,8 @@ use crate::store::objects::SMALL_IMAGE;
 /// object that was loaded for the rewrite may have been evicted again.
 const MAX_ATTEMPTS: u32 = 50;
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// Further attempts while the log waits for a commit, which is what makes space in it.
+const MAX_STALLED_ATTEMPTS: u32 = 500;
 
 /// Rewrites the base of each of `values` that has records in the `inputs`, so that none remains
 /// there.
@@ -43,7 +45,7 @@ pub(super) fn rewrite_while(
     needs: impl Fn(&Chain) -> bool,
     throttle: &mut Throttle<'_>,
 ) -> Result<bool, CompactionError> {
-    let mut tries = 0;
+    let (mut tries, mut stalled) = (0, 0);
     while let Some(needed) = needed(core, value, &needs) {
         if needed.is_unavailable {
             return Err(CompactionError::Unavailable);
@@ -51,7 +53,7 @@ pub(super) fn rewrite_while(
         // If the value turns out to be corrupt, its segments are skipped from the next round on.
         if needed.damaged
             || core.log.follows()
-            || tries >= MAX_ATTEMPTS
+            || tries >= MAX_ATTEMPTS + stalled.min(MAX_STALLED_ATTEMPTS)
             || core.log.failure().is_some()
         {
             return Err(CompactionError::Unwritten);
@@ -65,7 +67,9 @@ pub(super) fn rewrite_while(
             throttle.spend(needed.len)?;
         }
         if rewrite_and_wait(core, value) != Some(RewriteOutcome::Done) {
+            let written = core.log.written();
             throttle.rest(RETRY_PAUSE)?;
+            stalled += u32::from(core.log.durable() < written && !core.log.admission.is_stuck());
         }
         tries += 1;
     }
