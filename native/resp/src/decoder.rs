@@ -21,8 +21,6 @@ const UNAUTHENTICATED_SLACK: usize = 8 * 1024;
 
 /// The space that is left after a long argument for those that follow it.
 const TAIL_BYTES: usize = 4 * 1024;
-/// A longer buffer grows by an eighth, because its unused part counts against the memory budget.
-const MAX_DOUBLED_BYTES: usize = 8 << 20;
 
 /// The result of [`Feed::next`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -173,16 +171,14 @@ impl Decoder {
         if limits.authenticated {
             let len = (self.buffer.len() + bytes.len()).max(self.head + self.progress.announced());
             pool::grow(&mut self.buffer, len);
-            let is_full = self.buffer.len() + bytes.len() > self.buffer.capacity();
             // The last doubling for a long argument would be mostly unused, and yet be charged.
             if self.progress.bulk_len() > MIN_SHRUNK_BYTES.max(len / 2)
-                && is_full
+                && self.buffer.len() + bytes.len() > self.buffer.capacity()
                 && len < 2 * self.buffer.capacity()
             {
                 self.buffer.reserve_exact(len + TAIL_BYTES - self.buffer.len());
-            } else if is_full && self.buffer.len() > MAX_DOUBLED_BYTES {
-                self.buffer.reserve_exact(bytes.len().max(self.buffer.len() / 8));
             }
+            pool::avoid_doubling(&mut self.buffer, bytes.len());
         } else {
             let growth = self.buffer.len().min(UNAUTHENTICATED_SLACK);
             if self.buffer.capacity() - self.buffer.len() < bytes.len() {

@@ -137,6 +137,8 @@ impl Encoder {
             && meter(len.saturating_sub(start) + METER_STEP_BYTES, string_len)
         {
             self.limit = limit.min(len + METER_STEP_BYTES);
+            // Headers are not metered, and get a step of their own.
+            pool::avoid_doubling(&mut self.buf, bytes + 2 * METER_STEP_BYTES);
             return false;
         }
         if self.missing_at.is_none() {

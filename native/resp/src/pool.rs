@@ -32,6 +32,15 @@ fn replace(buffer: &mut Vec<u8>, len: usize) {
     recycle(std::mem::replace(buffer, larger));
 }
 
+/// Call before appending `more` bytes. A buffer that is too long for the pool grows by an eighth, so
+/// that it stays near the size that the memory budget has allowed.
+#[inline]
+pub fn avoid_doubling(buffer: &mut Vec<u8>, more: usize) {
+    if buffer.len() > MAX_BYTES && more > buffer.capacity() - buffer.len() {
+        buffer.reserve_exact(more + buffer.len() / 8);
+    }
+}
+
 /// Frees a buffer, or keeps it for another request or reply.
 #[inline]
 pub fn recycle(buffer: Vec<u8>) {

@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use ferric_resp::pool;
 use ferric_values::numbers::parse_f64;
 
 use crate::families::as_c_string;
@@ -15,6 +16,7 @@ pub(super) struct Strings {
 
 impl Strings {
     pub(super) fn push(&mut self, string: &[u8]) {
+        pool::avoid_doubling(&mut self.bytes, string.len());
         self.bytes.extend_from_slice(string);
         self.ends.push(self.bytes.len());
     }
