@@ -8,6 +8,9 @@ use ferric_engine::{PageError, PageSource};
 
 use crate::wire::MAX_NUMBER;
 
+/// Beyond this, the copies' memory grows by at most a quarter, to stay near what is charged.
+const MAX_DOUBLED_BYTES: usize = 8 << 20;
+
 /// Why the results of a view are incomplete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadFault {
@@ -96,6 +99,11 @@ impl Read for ElementReader<'_> {
         if sum - longest > self.max_bytes || is_denied() {
             self.fault.set(Some(ReadFault::TooMuch));
             return None;
+        }
+        if sum > MAX_DOUBLED_BYTES {
+            // The arena halves its next chunk until that fits, so it needs twice the element's length.
+            let allocated = self.copies.allocated_bytes();
+            self.copies.set_allocation_limit(Some(allocated + sum / 4 + 2 * bytes.len()));
         }
         Some(self.copies.alloc_slice_copy(bytes))
     }
