@@ -27,7 +27,7 @@ use ferric_harness::options::Options;
 use ferric_harness::report::{median, paired_ratio};
 use ferric_harness::server::Scratch;
 use matrix::{Client, Contest, SET, Workload};
-use measure::{Measured, Target, fill, measure, run_length};
+use measure::{Measured, Target, fill, lasting, measure, run_length};
 use table::{FloorResult, Report, Row};
 
 type Failure = Box<dyn std::error::Error>;
@@ -35,7 +35,7 @@ type Failure = Box<dyn std::error::Error>;
 /// Runs of which the median is taken.
 const RUNS: u64 = 3;
 
-/// Approximate duration of a run.
+/// Minimum duration of a run.
 const RUN_MS: u64 = 2000;
 
 /// Time for what servers do in the background after their start, such as preparing files.
@@ -154,14 +154,17 @@ fn compare(
     let all = servers.all().iter().enumerate();
     let lengths =
         all.map(|(at, server)| take_turn(server, || run_length(Target::of(server), &on(at), time)));
-    let lengths = lengths.collect::<Result<Vec<_>, _>>()?;
+    let mut lengths = lengths.collect::<Result<Vec<_>, _>>()?;
+    let mut floor_length = lengths[0];
     let mut floor_rates = Vec::new();
     let results = servers.in_turn(runs, |at, server| {
-        // Just before FerricStore's turn, and with as many requests.
+        // Just before FerricStore's turn.
         if let Some(floor) = floor.filter(|_| at == 0) {
-            floor_rates.push(measure(floor, workload, lengths[at])?.rate);
+            let run = |length| measure(floor, workload, length);
+            floor_rates.push(lasting(time, &mut floor_length, run)?.rate);
         }
-        take_turn(server, || measure(Target::of(server), &on(at), lengths[at]))
+        let run = |length| measure(Target::of(server), &on(at), length);
+        take_turn(server, || lasting(time, &mut lengths[at], run))
     })?;
     let lowest = |of: fn(Measured) -> f64| {
         of(Measured::median(results.best_peer(|runs| -of(Measured::median(runs)))))

@@ -21,6 +21,9 @@ const WARM_UP: Duration = Duration::from_millis(100);
 /// Minimum and maximum number of requests in a run.
 const REQUESTS: std::ops::RangeInclusive<u64> = 200..=50_000_000;
 
+/// A run that ends by count is planned to last this many times its minimum, since rates vary.
+const LENGTH_MARGIN: f64 = 1.2;
+
 /// A server that is measured.
 #[derive(Debug, Clone, Copy)]
 pub struct Target {
@@ -61,7 +64,7 @@ impl Measured {
     }
 }
 
-/// The length of a run that takes about `time`.
+/// The length of a run that is expected to last at least `time`.
 pub fn run_length(server: Target, load: &Workload, time: Duration) -> Result<Length, Failure> {
     if load.client == Client::Light && !load.command.consumes {
         measure(server, load, Length::Time(WARM_UP.min(time)))?;
@@ -79,8 +82,29 @@ pub fn run_length(server: Target, load: &Workload, time: Duration) -> Result<Len
     // Connecting takes much of so short a run, which therefore understates the rate.
     let longer = (first.rate * time.as_secs_f64() / 5.0) as u64;
     let measured = measure(server, load, Length::Requests(longer.max(trial).max(fewest)))?;
-    let wanted = measured.rate * time.as_secs_f64();
-    Ok(Length::Requests((wanted as u64).clamp(*REQUESTS.start(), *REQUESTS.end())))
+    Ok(planned_length(measured.rate, time))
+}
+
+fn planned_length(rate: f64, time: Duration) -> Length {
+    let wanted = rate * time.as_secs_f64() * LENGTH_MARGIN;
+    Length::Requests((wanted as u64).clamp(*REQUESTS.start(), *REQUESTS.end()))
+}
+
+/// The first result of `run` that has lasted `time` or has had the maximum of requests. Each
+/// shorter run raises `length`.
+pub fn lasting(
+    time: Duration,
+    length: &mut Length,
+    mut run: impl FnMut(Length) -> Result<Measured, Failure>,
+) -> Result<Measured, Failure> {
+    loop {
+        let measured = run(*length)?;
+        let needed = ((measured.rate * time.as_secs_f64()) as u64).min(*REQUESTS.end());
+        if !matches!(*length, Length::Requests(sent) if sent < needed) {
+            return Ok(measured);
+        }
+        *length = planned_length(measured.rate, time);
+    }
 }
 
 /// Creates the data that a workload needs: each of its keys is written three times, on average.
@@ -193,6 +217,23 @@ mod tests {
                    \"MSET (10 keys)\",\"1234.50\",\"0.9\",\"0.255\",\"1.500\"\n";
         assert_eq!(parse(csv), Some([1234.5, 1.5]));
         assert_eq!(parse("Error\n"), None);
+    }
+
+    #[test]
+    fn a_run_that_ends_early_is_repeated_with_more_requests() {
+        let requests_sent = |rate| {
+            let mut sent = Vec::new();
+            let run = |length| {
+                let Length::Requests(requests) = length else { panic!("it ends by count") };
+                sent.push(requests);
+                Ok(Measured { rate, ..Measured::default() })
+            };
+            lasting(Duration::from_secs(5), &mut Length::Requests(1_000), run).expect("measured");
+            sent
+        };
+        assert_eq!(requests_sent(200.0), [1_000]);
+        assert_eq!(requests_sent(500.0), [1_000, 3_000]);
+        assert_eq!(requests_sent(1e9), [1_000, *REQUESTS.end()]);
     }
 
     #[test]

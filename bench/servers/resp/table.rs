@@ -75,7 +75,7 @@ impl Report {
             text,
             "{}; {}. Client: {} on the same machine, 100,000 keys or as many as hold 100 MB. \
              Medians of {} runs \
-             of about {:.1} s, the servers in turn. CPU: user and system time of the server per \
+             of at least {:.1} s, the servers in turn. CPU: user and system time of the server per \
              request. An MSET sets ten keys. What a command needs is filled first, with three \
              random writes for each key, field or member.",
             machine::date(),
