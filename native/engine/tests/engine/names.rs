@@ -87,8 +87,18 @@ fn finish(start: impl FnOnce(Box<dyn FnOnce(Result<(), String>) + Send>)) {
     receiver.receive("the outcome").expect("done");
 }
 
+/// A filled store in which every key's segment has a hint.
 fn with_hints(options: Options) -> Arc<Engine> {
+    let segment_size = options.segment_size;
     let engine = filled(options);
+    // The segment that is being written gets no hint, and later writes can make it cold.
+    let end = engine.written() + segment_size;
+    while engine.written() < end {
+        store(&engine, b"filler", Meta::default(), &[0; VALUE]);
+        sync(&engine);
+    }
+    write(&engine, 0, &[(b"filler", None)]).expect("deleted");
+    cool(&engine);
     finish(|done| engine.checkpoint(done));
     engine
 }
