@@ -7,6 +7,7 @@ use std::cell::Cell;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicIsize, Ordering::Relaxed};
+use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use ferric_engine::io::{Backend, open_backend};
 use ferric_harness::memory_mix::{Command, Failure, Mix, errors_in};
 use ferric_net::{Host, Network, Options};
 use ferric_resp::Value;
+use ferric_server::clock::steady_ms;
 use ferric_server::testing::{encode, local_peer};
 use ferric_server::{Next, Server, ServerOptions, Session};
 use ferric_test_support::{Receive, TempDir, first_seed, rounds};
@@ -71,6 +73,18 @@ impl Host for NoHost {
     }
 
     fn after_commands(&self) {}
+}
+
+/// Does the application's housekeeping, which charges idle interpreters and frees spare buffers,
+/// until the result is dropped.
+fn start_housekeeping(server: &Arc<Server>) -> mpsc::Sender<()> {
+    let (server, (stop, stopped)) = (Arc::clone(server), mpsc::channel());
+    std::thread::spawn(move || {
+        while stopped.recv_timeout(Duration::from_secs(1)) == Err(RecvTimeoutError::Timeout) {
+            server.dismiss(steady_ms());
+        }
+    });
+    stop
 }
 
 fn as_client<R>(is_client: bool, run: impl FnOnce() -> R) -> R {
@@ -180,6 +194,7 @@ fn every_kind_of_work_stays_within_the_promised_memory() -> Result<(), Failure> 
     let port = listener.local_addr()?.port();
     listener.set_nonblocking(true)?;
     network.listen(listener.into())?;
+    let _housekeeping = start_housekeeping(&server);
 
     let seed = first_seed();
     let http = |all: &[Command], is_atomic| Ok(as_client(false, || http(&server, all, is_atomic)));
