@@ -144,6 +144,14 @@ impl Account {
         self.has_others(own) && self.is_exhausted(0) || self.is_at_limit(0)
     }
 
+    /// Whether the commands of other threads still fit once a search query has taken `more` bytes,
+    /// which lowers their limit.
+    pub fn can_spare(&self, more: u64) -> bool {
+        let allocated = self.work_bytes().saturating_sub(self.bytes(Purpose::Reserved));
+        let others = allocated.saturating_sub(work::used_bytes());
+        others <= self.limit().saturating_sub(more).max(MIN_LIMIT_BYTES)
+    }
+
     /// How often a command has started again after waiting for memory.
     pub fn waits(&self) -> u64 {
         self.waits.load(Relaxed)
@@ -238,8 +246,12 @@ impl Account {
     }
 
     fn left_of(&self, memory: u64) -> u64 {
-        let lasting = self.bytes(Purpose::Search) + self.bytes(Purpose::Idle);
-        memory.saturating_add(SLACK_BYTES).saturating_sub(self.fixed.load(Relaxed) + lasting)
+        memory.saturating_add(SLACK_BYTES).saturating_sub(self.fixed.load(Relaxed) + self.lasting())
+    }
+
+    /// The charges that lower the limit, instead of counting toward it.
+    fn lasting(&self) -> u64 {
+        self.bytes(Purpose::Search) + self.bytes(Purpose::Idle)
     }
 
     fn replace(&self, purpose: Purpose, old: u64, new: u64) {

@@ -41,6 +41,30 @@ fn the_caches_give_way_before_memory_is_granted() {
 }
 
 #[test]
+fn a_reservation_does_not_cover_what_a_query_has_taken_since() {
+    let account = Account::new(BUDGET, None);
+    account.note_round(BUDGET, 0, BUDGET);
+    let mut work = Work::begin(&account, 0);
+    assert_eq!(ask(Purpose::Replies, 40), Some(Shortage::Temporary));
+    work.wait();
+    assert_eq!(account.bytes(Purpose::Reserved), 120 * MIB);
+    account.set(Purpose::Search, 60 * MIB);
+    assert_eq!(ask(Purpose::Replies, 60), None);
+    assert_eq!(ask(Purpose::Replies, 100), Some(Shortage::TooLarge));
+}
+
+#[test]
+fn only_what_other_commands_have_allocated_stops_a_query() {
+    let account = Account::new(BUDGET, None);
+    let _work = Work::begin(&account, 0);
+    assert_eq!(ask(Purpose::Scripts, 70), None);
+    let _ignored = [Purpose::Reserved, Purpose::Clients].map(|it| charge(&account, it, 70));
+    assert!(account.can_spare(60 * MIB));
+    let _other = charge(&account, Purpose::Copies, 70);
+    assert!(account.can_spare(50 * MIB) && !account.can_spare(60 * MIB));
+}
+
+#[test]
 fn a_command_that_may_have_written_is_charged_but_not_denied() {
     let account = Account::new(BUDGET, None);
     let _work = Work::begin(&account, 0);

@@ -71,6 +71,8 @@ struct State {
     shortage: Option<Shortage>,
     /// The sum of the parts that was denied.
     wanted: u64,
+    /// [`Account::lasting`] when the attempt began.
+    lasting: u64,
     waited: Duration,
     evictions: u32,
     exhaustions: u32,
@@ -92,6 +94,7 @@ impl Work {
             refusable: Refusable::Nothing,
             shortage: None,
             wanted: 0,
+            lasting: account.lasting(),
             waited: Duration::ZERO,
             evictions: 0,
             exhaustions: 0,
@@ -168,6 +171,11 @@ pub fn with_refusals<R>(refusable: Refusable, run: impl FnOnce() -> R) -> (R, Op
     (result, shortage.flatten())
 }
 
+/// What the running command has been granted, without its reservation.
+pub(super) fn used_bytes() -> u64 {
+    with_state(|state| state.used()).unwrap_or(0)
+}
+
 fn with_state<R>(act: impl FnOnce(&mut State) -> R) -> Option<R> {
     RUNNING.with_borrow_mut(|state| state.as_mut().map(act))
 }
@@ -200,6 +208,9 @@ impl State {
             if more > reserved {
                 self.wanted = self.charged() + more - reserved;
                 self.shortage = self.check(more - reserved);
+            } else if more > 0 && self.has_lost_reservation(more) {
+                self.wanted = self.used() + more;
+                self.shortage = self.check(more);
             }
             self.shortage = self.shortage.or_else(|| self.check_process(more, growth));
             if self.shortage.is_some() {
@@ -214,6 +225,12 @@ impl State {
         }
         self.held[purpose as usize] = bytes;
         true
+    }
+
+    /// Whether `more` reserved bytes have since gone to search queries or idle interpreters.
+    fn has_lost_reservation(&self, more: u64) -> bool {
+        self.account.lasting() > self.lasting + SMALL_WORK_BYTES
+            && self.used() + more > self.share()
     }
 
     /// What keeps the charges from growing by `more` bytes, to `wanted`.
@@ -285,6 +302,7 @@ impl State {
         }
         // Each attempt counts as a wait, which bounds their number.
         self.waited += POLL_INTERVAL * self.evictions.max(1);
+        self.lasting = self.account.lasting();
         self.shortage = None;
         true
     }

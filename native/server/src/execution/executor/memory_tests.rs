@@ -99,6 +99,20 @@ fn the_reply_of_a_search_is_charged_with_its_copies_for_http() {
 }
 
 #[test]
+fn a_large_query_does_not_take_the_memory_that_other_commands_hold() {
+    let mut store = open_with(SimIo::new(), |options| options.max_memory = 64 << 20);
+    store.write("FT.CREATE docs SCHEMA n NUMERIC");
+    (0..200).for_each(|n| _ = store.say(&format!("HSET {n} n 1 body {n:060000}")));
+    let groups = "FT.AGGREGATE docs * LOAD 1 body GROUPBY 1 @body LIMIT 0 1 TIMEOUT 60000";
+    let mut held = Charge::new(Purpose::Copies);
+    held.set(store.server.engine().account(), 85 << 20);
+    assert!(store.say("FT.SEARCH docs * LIMIT 0 5 TIMEOUT 60000").starts_with("200 "));
+    assert!(store.say(groups).starts_with("OOM the query needs more memory"));
+    drop(held);
+    assert!(store.say(groups).contains(" body 000"));
+}
+
+#[test]
 fn a_wait_for_the_memory_of_its_reply_does_not_time_a_search_out() {
     sim::run(1, || {
         let mut store = open_with(SimIo::new(), |options| {

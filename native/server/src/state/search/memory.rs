@@ -182,10 +182,14 @@ impl Charge {
     }
 
     /// Raises the charge to `bytes`, unless indexes and queries would exceed [`hard_limit`], or
-    /// other requests have left the process no memory.
+    /// other requests have left the budget or the process no memory.
     pub(super) fn grow(&self, engine: &Engine, bytes: usize) -> bool {
         let before = self.set(bytes);
-        let is_full = || self.memory.bytes() > hard_limit(engine) || engine.account().is_crowded(0);
+        let is_full = || {
+            self.memory.bytes() > hard_limit(engine)
+                || engine.account().is_crowded(0)
+                || !engine.account().can_spare(bytes.saturating_sub(before) as u64)
+        };
         if bytes > MIN_QUERY_BYTES && is_full() {
             self.set(before);
             return false;
