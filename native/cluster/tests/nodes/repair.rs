@@ -42,8 +42,20 @@ fn corrupt(disk: &SimIo, dir: &Path) {
 }
 
 impl Cluster {
+    /// Evicts a node's sealed segments. Otherwise its store could rewrite a corrupt block from
+    /// memory, and would need no repair.
+    fn evict(&self, n: usize) {
+        wait_for("only the open segment is in memory", || {
+            let engine = self.member(n).engine()?;
+            engine.set_max_memory(4 << 20);
+            let stats = engine.stats();
+            (stats.cold_segments > 0 && stats.warm_segments() <= 1).then_some(())
+        });
+    }
+
     /// Corrupts `VALUE` on a node's disk, and has a scrub find it.
     fn corrupt(&self, n: usize) {
+        self.evict(n);
         corrupt(&self.disks[n], &self.member(n).place());
         wait_for("the scrub finds it", || {
             let engine = self.member(n).engine()?;
@@ -135,6 +147,7 @@ fn a_store_that_does_not_open_is_untouched_until_there_is_a_leader() {
 #[test]
 fn corruption_on_every_node_changes_nothing_until_one_is_healthy() {
     let mut cluster = filled();
+    (0..3).for_each(|n| cluster.evict(n));
     let places: Vec<PathBuf> = (0..3).map(|n| cluster.member(n).place()).collect();
     // Corrupt all disks before any node detects it, so that none is ever a repair source.
     (0..3).for_each(|n| corrupt(&cluster.disks[n], &places[n]));
