@@ -73,6 +73,16 @@ fn a_script_that_waits_for_the_caches_takes_effect_once() {
 }
 
 #[test]
+fn the_garbage_of_a_long_script_is_freed_when_its_charge_ends() {
+    let store = store();
+    let script = "local v, t = redis.call('GET', 'value'), {} \
+                  for i = 1, 10 do t[i] = v .. ('x'):rep(i) end return #t";
+    assert_eq!(eval(&store, script), "10");
+    let (_, _, idle_bytes) = store.server.node.scripts.statistics();
+    assert!(idle_bytes < 8 * MIB, "{idle_bytes}");
+}
+
+#[test]
 fn overwritten_writes_do_not_count() {
     let script = "for i = 1, 60 do redis.call('COPY', 'value', 'copy', 'REPLACE') end return 7";
     assert_eq!(eval(&store(), script), "7");

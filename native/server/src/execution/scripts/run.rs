@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_engine::MAX_HELD_KEYS;
-use ferric_engine::account::Refusable;
+use ferric_engine::account::{Refusable, SMALL_WORK_BYTES};
 use ferric_lua::{End, Failure, Run, Stop};
 use ferric_runtime::time;
 
@@ -170,6 +170,7 @@ fn interpret(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Faul
     reply.set_protocol(ctx.reply.protocol());
     reply.set_double_format(ctx.reply.double_format());
     inner.set_double_format(ctx.reply.double_format());
+    let bytes_before = interpreter.memory();
     if long {
         interpreter.set_meter(Some(memory::grant_script));
         reply.set_meter(Some(memory::grant_result));
@@ -190,7 +191,10 @@ fn interpret(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Faul
     ctx.now_us = now_us;
     ctx.caller.session.select(db);
     drop(running);
-    scripts.pool.put(worker);
+    // The charge for the run's garbage ends here, and that for idle interpreters lags by a second.
+    if !long || interpreter.memory() <= bytes_before + SMALL_WORK_BYTES as usize {
+        scripts.pool.put(worker);
+    }
     if let Some(started) = started {
         code.hints().long.store(time::since(started) > short.time, Relaxed);
     }
