@@ -1,5 +1,5 @@
 //! Runs the server without the Erlang VM, for profilers and performance counters: `cargo run
-//! --release -p ferric-bench --bin serve -- DIRECTORY PORT [async] [posix]`.
+//! --release -p ferric-bench --bin serve -- DIRECTORY PORT [async [untimed]] [posix]`.
 //!
 //! It is not an example of ferric-net, because Cargo builds those with the features of the tests,
 //! and the simulation's checks would be counted.
@@ -38,7 +38,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut options = Options::new(directory, open_backend(backend)?);
     options.shards = 2;
     if arguments.iter().any(|word| word == "async") {
-        options.durability = Durability::Async { interval: Duration::from_millis(100) };
+        // Overwriting a record costs less until it is committed. With commits on a timer, a slower
+        // machine would therefore count more instructions.
+        let is_untimed = arguments.iter().any(|word| word == "untimed");
+        let interval = if is_untimed { Duration::from_secs(3600) } else { Durability::INTERVAL };
+        options.durability = Durability::Async { interval };
     }
     let server = Arc::new(Server::open(options, ServerOptions::default())?);
     let network = Network::start(server, Arc::new(Process), Serving::default())?;

@@ -213,7 +213,8 @@ fn observe_queues(server: &mut ProfiledServer) -> Result<Vec<Count>, Failure> {
 fn start_ours(options: &Options, scratch: &Scratch) -> Result<ProfiledServer, Failure> {
     let program = options.text("serve").ok_or("--serve is missing")?;
     let mut server = ProfiledServer::start(&scratch.path().join("ours"), program, |port, data| {
-        vec![data.display().to_string(), port.to_string(), "async".into(), "posix".into()]
+        let (data, port) = (data.display().to_string(), port.to_string());
+        [&data, &port, "async", "untimed", "posix"].map(str::to_owned).to_vec()
     })?;
     server.keep_profiles(profiles(options, "ours"))?;
     Ok(server)
