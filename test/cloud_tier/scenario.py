@@ -12,6 +12,7 @@ import statistics
 import subprocess
 import sys
 import time
+from contextlib import contextmanager
 
 import support
 from support import Client, Refused, cpu_seconds, seed, wait_until
@@ -104,7 +105,7 @@ def collections():
 
 def check_outage(client, reads):
     def refused(what, reply):
-        expect(what, isinstance(reply, Refused) and str(reply).split()[0], "TRYAGAIN")
+        expect(what, str(reply).split()[0] if isinstance(reply, Refused) else reply, "TRYAGAIN")
 
     for command in (("GET", "k1"), ("MGET", "k2", "local"), *reads):
         refused(command[0], client.exchange([command])[0])
@@ -122,6 +123,43 @@ def check_outage(client, reads):
     expect("damaged keys", info(client)["damaged_keys"], 0)
 
 
+@contextmanager
+def restarted_in_outage(server):
+    """Crashes the server once it is within its limit, and starts it while the bucket hangs."""
+    client = server.client()
+    wait_until("the limit holds", lambda: info(client)["local_bytes"] <= args.limit * MIB)
+    expect("SET", client("SET", "local", "here"), "OK")
+    print(f"loaded {args.data} MiB; {info(client)['remote_bytes'] // MIB} MiB are remote")
+    server.kill()
+    minio = int(os.environ["MINIO_PID"])
+    os.kill(minio, signal.SIGSTOP)
+    try:
+        yield server.start(cloud_tier_timeout=300)
+    finally:
+        os.kill(minio, signal.SIGCONT)
+
+
+def local_keys(client, reads, contents):
+    """The keys that can be read during an outage. Their values have to be right."""
+    strings = [(("GET", f"k{number}"), value(number)) for number in range(1, 5)]
+    keys = []
+    for read, content in (*strings, *zip(reads, contents)):
+        reply = client.exchange([read])[0]
+        if not isinstance(reply, Refused):
+            expect(f"{read[0]} during the outage", reply, content)
+            keys.append(read[1])
+    return keys
+
+
+def displace_local_values(server):
+    """Writes newer data. Old values can be local, since reads and compaction affect what leaves."""
+    server.kill()
+    client = server.start()
+    first = client("DBSIZE")
+    for batch in batches(range(first, first + args.limit * MIB // args.value)):
+        client.pipeline([("SET", f"newer{number}", value(number)) for number in batch])
+
+
 def check(server):
     client = server.start()
     library = "#!lua name=l\nredis.register_function('seven', function() return 7 end)"
@@ -131,18 +169,16 @@ def check(server):
     reads = [read for _, read in collections()]
     contents = client.pipeline(reads)
     load(client, range(KEYS))
-    wait_until("the limit holds", lambda: info(client)["local_bytes"] <= args.limit * MIB)
-    expect("SET", client("SET", "local", "here"), "OK")
-    print(f"loaded {args.data} MiB; {info(client)['remote_bytes'] // MIB} MiB are remote")
-
-    server.kill()
-    minio = int(os.environ["MINIO_PID"])
-    os.kill(minio, signal.SIGSTOP)
-    try:
-        client = server.start(cloud_tier_timeout=300)
-        check_outage(client, reads)
-    finally:
-        os.kill(minio, signal.SIGCONT)
+    deadline = time.monotonic() + support.TIMEOUT_S
+    while True:
+        with restarted_in_outage(server) as client:
+            if not (local := local_keys(client, reads, contents)):
+                check_outage(client, reads)
+                break
+        if time.monotonic() > deadline:
+            sys.exit(f"{local} never leave the local disk")
+        print(f"{local} are still local")
+        displace_local_values(server)
     wait_until("the outage ends", lambda: client("GET", "k1") == value(1))
     print("a restart during an outage served local keys and refused remote values")
 
