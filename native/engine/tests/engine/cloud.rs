@@ -565,6 +565,62 @@ fn without_a_limit_the_data_comes_back_and_the_bucket_is_no_longer_needed() {
     verify(&plain().expect("open"), &model);
 }
 
+/// Restarts without a limit. The clock stands still, so the store never counts as idle.
+fn bring_all_back(node: &Node, engine: &Engine, model: &Model) {
+    engine.close().expect("close");
+    let engine = node.open(0);
+    eventually("all segments are local", || cloud(&engine).remote_segments == 0);
+    verify(&engine, model);
+}
+
+fn delete(engine: &Engine, model: &mut Model, numbers: impl Iterator<Item = u64>) {
+    for name in numbers.map(name) {
+        change(engine, &name, None).expect("deleted");
+        model.remove(&name);
+    }
+}
+
+#[test]
+fn segments_that_are_just_over_half_dead_leave_the_bucket_of_a_busy_store() {
+    let _simulation = simulated();
+    let (node, mut model) = Node::with_remote(17, 300);
+    let tier = CloudTier::new(node.cloud(TINY));
+    let options = Options { cloud: Some(tier.clone()), ..node.options(TINY) };
+    let engine = Engine::open(options).expect("open");
+    // Above its limit, the store would compact them at once.
+    engine.pause_compaction(true);
+    // Five of every nine keys, evenly spread.
+    delete(&engine, &mut model, (0..300).filter(|number| number % 9 % 2 == 0));
+    assert!(wait(&engine, engine.written()));
+    tier.set_local_limit(0);
+    engine.sweep_now();
+    engine.pause_compaction(false);
+    eventually("all segments are local", || cloud(&engine).remote_segments == 0);
+    verify(&engine, &model);
+}
+
+#[test]
+fn a_segment_with_long_tombstones_and_short_values_leaves_the_bucket() {
+    let _simulation = simulated();
+    let (node, mut model) = (Node::new(18), Model::new());
+    let engine = node.open(TINY);
+    let long_name = |number| name(number).repeat(500);
+    // Too little garbage for a round, so the old values stay and need their tombstones.
+    for number in 0..60 {
+        change(&engine, &long_name(number), Some(b"old")).expect("written");
+        fill(&engine, &mut model, number * 5..number * 5 + 5, 0);
+    }
+    for number in 0..60 {
+        change(&engine, &long_name(number), None).expect("deleted");
+        for short in (0..3).map(|at| name(1000 + number * 3 + at)) {
+            change(&engine, &short, Some(b"new")).expect("written");
+            model.insert(short, b"new".to_vec());
+        }
+    }
+    offload_all(&engine);
+    bring_all_back(&node, &engine, &model);
+}
+
 #[test]
 fn a_wrong_bucket_is_an_outage_and_is_not_written_to() {
     let _simulation = simulated();

@@ -19,11 +19,10 @@ use super::tier::Failure;
 use crate::base::io::{File, is_loss, write_in_chunks};
 use crate::format::names::NEW_STUB;
 use crate::format::record::frame::BLOCK;
-use crate::format::record::summary::Summary;
 use crate::format::stub::{Contents, create_afresh};
 use crate::log::Files;
 use crate::log::remote_file::RemoteFile;
-use crate::maintenance::compaction::is_mostly_dead;
+use crate::maintenance::compaction::awaits_compaction;
 use crate::maintenance::disk::Disk;
 use crate::store::core::{Core, HintState};
 use crate::store::disk_budget::Budget;
@@ -186,10 +185,7 @@ impl Mover<'_> {
     fn is_garbage(&self, segment: &Candidate) -> bool {
         let share = self.core.shares(std::slice::from_ref(&segment.state))[0];
         let is_pending = self.core.keyspace.spaces().uncounted.load(Ordering::Relaxed) > 0;
-        // A segment with only tombstones may have to stay for a long time.
-        let has_values = |it: &Summary| it.records > 2 * it.tombstones;
-        is_pending
-            || segment.state.summary.is_some_and(|it| has_values(&it) && is_mostly_dead(&it, share))
+        is_pending || segment.state.summary.is_some_and(|it| awaits_compaction(&it, share))
     }
 
     /// Uploads segments concurrently and makes them remote. Fails only if all of them do: the

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use ferric_runtime::random::HashSet;
 
 use super::estimate::{Estimate, TOMBSTONE};
-use super::remote::coldest_of_log;
+use super::remote::{awaits_compaction, coldest_of_log};
 use super::statistics::{SegmentInfo, SegmentStats};
 use crate::format::address::Region;
 use crate::store::disk_budget::DEFAULT_GARBAGE_PERMILLE;
@@ -179,8 +179,11 @@ fn worth_unpinning(stats: &SegmentStats, is_blocked: bool) -> Option<u64> {
 /// tends to stay unchanged: cost-benefit, M. Rosenblum, J. Ousterhout, "The Design and
 /// Implementation of a Log-Structured File System", ACM TOCS 10(1), 1992, §3.5.
 fn by_benefit(stats: &SegmentStats, usable: &[SegmentInfo], effort: Effort) -> Vec<SegmentInfo> {
+    let is_remote = |known: &SegmentInfo| stats.remote.contains(&known.number);
     let min_dead = |known: &SegmentInfo| match effort {
         Effort::Everything => 0,
+        // Nothing else takes it out of the bucket.
+        _ if is_remote(known) && awaits_compaction(&known.summary, known.live) => 0,
         Effort::Sparing => MIN_DEAD_SPARING,
         // The records of chains take no memory.
         Effort::Idle if !known.has_chains() => {

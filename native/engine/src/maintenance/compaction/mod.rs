@@ -40,7 +40,7 @@ use ferric_runtime::{Backoff, time};
 pub(crate) use choice::{Effort, Goal};
 pub(crate) use control::Control;
 pub(crate) use lanes::{charge_threads, max_threads};
-pub(crate) use remote::is_mostly_dead;
+pub(crate) use remote::awaits_compaction;
 pub(crate) use scatter::{Rewrite, Scatter};
 pub(crate) use totals::totals;
 

@@ -4,7 +4,7 @@
 use ferric_runtime::random::HashSet;
 
 use super::choice::Effort;
-use super::statistics::{SegmentInfo, SegmentStats};
+use super::statistics::{SegmentInfo, SegmentStats, dead_values};
 use crate::format::address::Region;
 use crate::format::record::summary::Summary;
 use crate::keyspace::live::Share;
@@ -17,8 +17,14 @@ const MAX_PINNED_PART: u64 = 4;
 const BATCH: usize = 1024;
 
 /// Whether compacting a remote segment frees more than it downloads.
-pub(crate) fn is_mostly_dead(summary: &Summary, live: Share) -> bool {
+fn is_mostly_dead(summary: &Summary, live: Share) -> bool {
     live.bytes * 2 < summary.bytes
+}
+
+/// Whether a remote segment is left to compaction instead of being brought back whole. Tombstones
+/// alone are no reason, because they may have to stay for a long time.
+pub(crate) fn awaits_compaction(summary: &Summary, live: Share) -> bool {
+    dead_values(summary, live) > 0 && is_mostly_dead(summary, live)
 }
 
 /// The remote segments that are not to be compacted now.

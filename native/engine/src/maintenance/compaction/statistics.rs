@@ -19,11 +19,14 @@ pub(super) struct SegmentInfo {
     pub live: Share,
 }
 
+/// How many of a segment's values are not needed any more.
+pub(super) fn dead_values(summary: &Summary, live: Share) -> u64 {
+    summary.records.saturating_sub(summary.tombstones).saturating_sub(live.records)
+}
+
 impl SegmentInfo {
-    /// Values that are not needed any more.
     pub(super) fn dead_values(&self) -> u64 {
-        let values = self.summary.records.saturating_sub(self.summary.tombstones);
-        values.saturating_sub(self.live.records)
+        dead_values(&self.summary, self.live)
     }
 
     /// Whether values need new bases before the segment can be removed.

@@ -151,7 +151,12 @@ fn simulate(seed: u64) {
             own.count() as u64 == stats.remote_segments
         });
     }
-    replicas.iter().for_each(|replica| verify(&replica.engine, &replica.model));
+    for Replica { node, engine, model } in &mut replicas {
+        verify(engine, model);
+        let percent = rng.below(100);
+        delete(engine, model, (0..KEYS).filter(|_| rng.below(100) < percent));
+        bring_all_back(node, engine, model);
+    }
 }
 
 #[test]
