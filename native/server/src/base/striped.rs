@@ -1,5 +1,6 @@
 //! State that every request writes, in one copy per thread, so that threads share no cache line.
 
+use std::cell::{Cell, OnceCell};
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -20,14 +21,50 @@ impl<T: Default> Default for Striped<T> {
 #[repr(align(128))]
 struct Stripe<T>(T);
 
+/// How many threads have each number.
+static USERS: [AtomicUsize; STRIPES] = [const { AtomicUsize::new(0) }; STRIPES];
+
+thread_local! {
+    /// It has no destructor, so it is cheap to read, and still readable while the thread ends.
+    static NUMBER: Cell<Option<usize>> = const { Cell::new(None) };
+    static GUARD: OnceCell<NumberGuard> = const { OnceCell::new() };
+}
+
+/// Frees a thread's number when that thread ends.
+struct NumberGuard(usize);
+
+impl Drop for NumberGuard {
+    fn drop(&mut self) {
+        USERS[self.0].fetch_sub(1, Relaxed);
+    }
+}
+
 /// The number under which the calling thread finds its copies.
+///
+/// Each connection of a peer has a new thread. It takes over the number of one that has ended,
+/// whose copies, such as a Lua interpreter, would otherwise stay in memory unused.
 #[inline]
 pub(crate) fn thread_number() -> usize {
-    static THREADS: AtomicUsize = AtomicUsize::new(0);
-    thread_local! {
-        static OWN: usize = THREADS.fetch_add(1, Relaxed);
+    NUMBER.get().unwrap_or_else(assign_number)
+}
+
+#[cold]
+fn assign_number() -> usize {
+    let number = loop {
+        let counts = USERS.iter().map(|users| users.load(Relaxed)).zip(0..);
+        let (fewest, number): (usize, usize) = counts.min().unwrap_or_default();
+        if USERS[number].compare_exchange(fewest, fewest + 1, Relaxed, Relaxed).is_ok() {
+            break number;
+        }
+    };
+    NUMBER.set(Some(number));
+    // A simulation does not control when a thread's destructors run, so its numbers stay taken.
+    if !ferric_runtime::sim::is_active() {
+        let guard = NumberGuard(number);
+        // If the thread is already ending, this frees the number at once.
+        let _ = GUARD.try_with(|own| own.set(guard));
     }
-    OWN.with(|own| *own)
+    number
 }
 
 impl<T> Striped<T> {

@@ -122,9 +122,29 @@ fn a_worker_compiles_a_long_script_for_the_interpreter_of_each_event_loop() {
         }
         scripts.pool.take_for(Code::Script(script), false, &mut None).is_ok_and(|it| it.is_some())
     };
-    for _ in 0..3 {
-        assert!(thread::scope(|scope| scope.spawn(event_loop).join().expect("no panic")));
-    }
+    // Nested, because a thread that has ended would pass its interpreter on.
+    assert!(event_loop() && on_new_thread(|| event_loop() && on_new_thread(event_loop)));
+}
+
+fn on_new_thread<T: Send>(run: impl FnOnce() -> T + Send) -> T {
+    thread::scope(|scope| scope.spawn(run).join().expect("no panic"))
+}
+
+#[test]
+fn threads_that_have_ended_do_not_each_leave_an_interpreter() {
+    let store = &open_with(SimIo::new(), |_| {});
+    let call = job_call(&load_job_script(store), "{a}", "return");
+    let scripts = &store.server.node.scripts;
+    lift_time_limits(&store.server);
+    let memory_after = |job: u32| {
+        // Only a short run gives its thread an interpreter, and the last run may have been slow.
+        Code::Script(&scripts.all()[0]).hints().long.store(false, Relaxed);
+        assert_eq!(on_new_thread(|| say(store, &call)), job.to_string());
+        scripts.statistics().2
+    };
+    let memory: Vec<usize> = (1..=64).map(memory_after).collect();
+    // The margin is for garbage, and for numbers that other tests' threads take meanwhile.
+    assert!(memory[63] < 16 * memory[0], "{memory:?}");
 }
 
 /// Real threads move units between accounts in every way and order, while others add them up.
