@@ -32,7 +32,10 @@ LANGGRAPH_JS = ["redis@4", "@langchain/core@1", "@langchain/langgraph-checkpoint
 SUITES = {
     "langgraph": ("langgraph-redis", ["tests"]),
     "langgraph-js": ("langgraph-js", ["--mode", "int"]),
-    "redisvl": ("redis-vl-python", ["tests/integration", "--ignore=tests/integration/test_mcp"]),
+    "redisvl": (
+        "redis-vl-python",
+        ["tests/integration", "--ignore=tests/integration/test_mcp", "-p", "stepping_clock"],
+    ),
     "langchain": ("langchain-redis/libs/redis", ["tests/integration_tests"]),
     "om": ("redis-om-python", ["tests", "--ignore=tests/test_benchmarks.py"]),
     "om-js": ("redis-om-node", ["--dir", "spec/functional", "--no-threads"]),
