@@ -164,9 +164,12 @@ fn a_client_that_does_not_read_stays_connected(setup: &Setup) {
 fn unread_replies_are_bound_by_the_soft_limit(setup: &Setup) {
     let (mut client, id) = setup.identified();
     client.store("a", 10_000);
-    assert_eq!(setup.call("CONFIG SET client-output-buffer-limit \"normal 0 2mb 60\""), "+OK");
+    assert_eq!(setup.call("CONFIG SET client-output-buffer-limit \"normal 0 3mb 60\""), "+OK");
     client.send(&"GET a\n".repeat(5000));
-    eventually("it is over the limit", || setup.number(id, "omem") > 2 * MB);
+    eventually("it is over the limit", || setup.number(id, "omem") > 3 * MB);
+    // Commands pause just above the limit, so the output dips below it whenever the sockets accept
+    // more. They cannot accept a whole megabyte.
+    assert_eq!(setup.call("CONFIG SET client-output-buffer-limit \"normal 0 2mb 60\""), "+OK");
     let (server, now) = (&setup.node().server, steady_ms());
     assert!(server.dismiss(now).is_empty() && server.dismiss(now + 60_000).is_empty());
     setup.expect_disconnect(id, "soft client-output-buffer-limit", || {
