@@ -49,8 +49,7 @@ impl<'c> Batch<'c> {
     /// Also true while its slot has no known owner: it then waits, and is admitted again.
     #[cold]
     pub(super) fn is_for_other_groups(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
-        let routes = self.groups.filter(|it| it.is_strict && !self.session.forward.is_remote);
-        let Some(routes) = routes else { return false };
+        let Some(routes) = self.groups.filter(|it| it.is_strict) else { return false };
         let keys = keys_of(entry, args).unwrap_or_default();
         // A queued command without keys follows its transaction, whose EXEC is admitted too.
         if keys.is_empty() && self.session.multi().is_some() && !entry.is(Trait::Immediate) {
@@ -60,8 +59,20 @@ impl<'c> Batch<'c> {
         match self.session.place_of(entry, args) {
             Ok(Place::Slot(slot)) => is_elsewhere(slot),
             Ok(Place::Keys) => keys.iter().all(|key| is_elsewhere(slot_of(args[key.position]))),
-            _ => false,
+            Ok(Place::Any) | Err(_) => false,
+            Ok(Place::All | Place::Scan | Place::Group(_)) => {
+                entry.command.runs == Runs::Leader
+                    && self.ownership_of_group(routes) != Ownership::Serves
+            }
         }
+    }
+
+    /// What to do with a command for this whole group, as the client's node knows the group.
+    fn ownership_of_group(&self, routes: &Routes) -> Ownership {
+        routes.ownership_of_group(match self.session.forward.is_remote {
+            true => self.session.forward.epoch,
+            false => routes.group(routes.own).map_or(0, |it| it.epoch),
+        })
     }
 
     fn locate(
@@ -94,8 +105,7 @@ impl<'c> Batch<'c> {
             Place::Group(Some(id)) if is_routed && routes.position_of(id) != routes.own => {
                 Ownership::Elsewhere
             }
-            _ if is_remote => routes.ownership_of_group(self.session.forward.epoch),
-            _ => routes.ownership_of_group(routes.group(routes.own).map_or(0, |it| it.epoch)),
+            _ => self.ownership_of_group(routes),
         };
         match ownership {
             Ownership::Serves => {

@@ -27,7 +27,7 @@ pub(super) const TIMEOUT_MS: u64 = 5000;
 pub(super) const CLUSTER_PORT: u16 = 7379;
 const NO_LEADER: usize = usize::MAX;
 
-struct Lease(usize, Arc<AtomicUsize>, Arc<AtomicBool>);
+struct Lease(usize, Arc<AtomicUsize>, Arc<AtomicBool>, Arc<AtomicUsize>);
 
 /// The tag of a node's cluster.
 pub(super) fn tag_of(node: usize) -> u64 {
@@ -41,6 +41,10 @@ impl Gate for Lease {
 
     fn has_read_lease(&self) -> bool {
         self.serves() && self.2.load(SeqCst)
+    }
+
+    fn awaits_second_voter(&self) -> bool {
+        self.3.load(SeqCst) == self.0
     }
 
     fn leader(&self) -> Option<String> {
@@ -135,6 +139,7 @@ pub(super) struct World {
     /// Over how many lanes each event loop spreads its clients, from the next [`World::connect`] on.
     pub width: usize,
     pub has_read_lease: Arc<AtomicBool>,
+    only_voter: Arc<AtomicUsize>,
     lease: Arc<AtomicUsize>,
     pub disk: SimIo,
     /// The disks of the further groups.
@@ -154,6 +159,11 @@ impl World {
         World::in_directory(durability, String::new())
     }
 
+    /// Chooses the node that still waits for a second voter, as a new group's first one does.
+    pub(super) fn set_only_voter(&self, node: Option<usize>) {
+        self.only_voter.store(node.unwrap_or(NO_LEADER), SeqCst);
+    }
+
     pub(super) fn in_directory(durability: Durability, data_dir: String) -> World {
         let (pipes, servers, lease) = (Vec::new(), Vec::new(), Arc::new(NO_LEADER.into()));
         let mut world = World {
@@ -163,6 +173,7 @@ impl World {
             now_ms: 0,
             width: 1,
             has_read_lease: Arc::new(true.into()),
+            only_voter: Arc::new(NO_LEADER.into()),
             lease,
             disk: SimIo::new(),
             group_disks: Vec::new(),
@@ -186,7 +197,9 @@ impl World {
             ..ServerOptions::default()
         };
         let server = Server::open(self.options(&SimIo::new()), options).expect("it opens");
-        server.set_gate(Arc::new(Lease(node, lease, Arc::clone(&self.has_read_lease))));
+        let gate =
+            Lease(node, lease, Arc::clone(&self.has_read_lease), Arc::clone(&self.only_voter));
+        server.set_gate(Arc::new(gate));
         server.enable_forwarding(TIMEOUT_MS);
         server.engine().close().expect("it closes");
         self.servers.push(server.retire().expect("a placeholder"));

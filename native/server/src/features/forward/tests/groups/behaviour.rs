@@ -85,6 +85,47 @@ fn a_full_group_lets_a_write_wait_for_the_next_owner_of_its_slot() {
 }
 
 #[test]
+fn a_forwarded_write_is_not_refused_by_the_limits_of_a_group_that_lacks_its_slot() {
+    for refusal in ["NOREPLICAS", "OOM"] {
+        let mut world = World::new();
+        let [mut single, mut several, mut multi] = [1, 1, 2].map(|it| Client::socket(&world, it));
+        single.run(&mut world, &format!("SET b {}", "x".repeat(600_000)));
+        if refusal == "OOM" {
+            assert_eq!(single.run(&mut world, "CONFIG SET maxmemory 300000"), "OK");
+        }
+        let mut splitting = Splitting::new(&world, 0, UPPER);
+        splitting.run_until(&mut world, Splitting::PAUSED);
+        world.set_only_voter((refusal == "NOREPLICAS").then_some(0));
+        assert!(single.run(&mut world, "SET c 1").starts_with(refusal));
+        assert_eq!(single.run(&mut world, "SET a 1"), "(waiting)");
+        assert_eq!(several.run(&mut world, "MSET a 1 d 1"), "(waiting)");
+        assert_eq!(multi.run(&mut world, "MULTI; INCR {a}n; EXEC"), "OK; QUEUED; (waiting)");
+        splitting.run_until(&mut world, Splitting::STEPS);
+        assert_eq!(single.receive(&mut world, 1), "OK");
+        assert_eq!(several.receive(&mut world, 1), "OK");
+        assert_eq!(multi.receive(&mut world, 1), "[1]");
+    }
+}
+
+#[test]
+fn the_only_voter_of_a_new_group_lets_a_write_for_all_groups_wait() {
+    let mut world = World::new();
+    fill(&mut world, 5);
+    let mut splitting = Splitting::new(&world, 0, UPPER);
+    splitting.run_until(&mut world, Splitting::PAUSED - 1);
+    world.set_only_voter(Some(3));
+    let mut client = Client::socket(&world, 3);
+    assert_eq!(client.run(&mut world, "FLUSHALL"), "(waiting)");
+    world.set_only_voter(None);
+    splitting.run_until(&mut world, Splitting::STEPS);
+    world.pass(300);
+    assert_eq!(client.receive(&mut world, 1), "OK");
+    assert_eq!(client.run(&mut world, "DBSIZE"), "0");
+    world.set_only_voter(Some(3));
+    assert!(client.run(&mut world, "FLUSHALL").starts_with("NOREPLICAS"));
+}
+
+#[test]
 fn an_embedded_call_reaches_any_group() {
     let (mut world, []) = two_groups([]);
     for node in [0, 2, 3] {
