@@ -1,5 +1,5 @@
-//! Writes docs/benchmarks.md: runs the benchmarks that the template names and inserts their tables.
-//! A benchmark that is not run keeps the result that the page has. See bench/README.md.
+//! Writes the pages of benchmark results: runs the benchmarks that their templates name and inserts
+//! the tables. A benchmark that is not run keeps the result that it has. See bench/README.md.
 
 mod chart;
 mod summary;
@@ -20,8 +20,10 @@ type Failure = Box<dyn std::error::Error>;
 
 const HELP: &str = "bench-page --peers PROGRAM,… --kvrocks PROGRAM [--only NAME,…] [--resume] \
     [--commit HASH] | --load NAME --from FILE --commit HASH | --render";
-const TEMPLATE: &str = "bench/page.md.in";
-const PAGE: &str = "docs/benchmarks.md";
+
+/// Each template, and the page that is written from it.
+const PAGES: [(&str, &str); 2] =
+    [("bench/page.md.in", "docs/benchmarks.md"), ("bench/targets.md.in", "bench/targets.md")];
 
 /// The results that are not on the page yet, newest first. An interrupted run resumes from them.
 const PENDING: &str = "target/bench-page.md";
@@ -36,11 +38,11 @@ fn main() -> ExitCode {
 
 fn run() -> Result<(), Failure> {
     let has = |flag: &str| std::env::args().any(|word| word == flag);
-    let template = fs::read_to_string(TEMPLATE)?;
-    let runs = template::runs(&template)?;
+    let templates = read_all(&PAGES.map(|(template, _)| template))?;
+    let runs = template::runs(&templates)?;
     let find = |name: &str| {
         let run = runs.iter().copied().find(|run| run.0 == name);
-        run.ok_or(format!("{TEMPLATE} has no line '@run {name} …'"))
+        run.ok_or(format!("no template has a line '@run {name} …'"))
     };
     if has("--render") {
         Options::from_process(&[], &["render"])?;
@@ -57,7 +59,11 @@ fn run() -> Result<(), Failure> {
         };
         measure_all(&chosen, &options)?;
     }
-    publish(&template, &runs)
+    publish(&runs)
+}
+
+fn read_all(paths: &[&str]) -> std::io::Result<String> {
+    paths.iter().map(fs::read_to_string).collect()
 }
 
 fn required<'a>(options: &'a Options, name: &str) -> Result<&'a str, String> {
@@ -131,19 +137,30 @@ fn pending() -> std::io::Result<String> {
     if Path::new(PENDING).exists() { fs::read_to_string(PENDING) } else { Ok(String::new()) }
 }
 
-/// Writes the page and its charts.
-fn publish(template: &str, runs: &[(&str, &str)]) -> Result<(), Failure> {
-    let page = Page::render(template, &(pending()? + &fs::read_to_string(PAGE)?))?;
-    for (name, svg) in &page.charts {
-        fs::write(format!("docs/images/{name}.svg"), svg)?;
+/// Writes the pages and their charts.
+fn publish(runs: &[(&str, &str)]) -> Result<(), Failure> {
+    let paths = PAGES.map(|(_, page)| page);
+    let results = pending()? + &read_all(&paths)?;
+    // A result may be moving to the other page, so nothing is written until both are rendered.
+    let mut files = Vec::new();
+    for (template_path, path) in PAGES {
+        let template = fs::read_to_string(template_path)?;
+        let page = Page::render(&template, &results)?;
+        for (name, svg) in page.charts {
+            files.push((format!("docs/images/{name}.svg"), svg));
+        }
+        let notice = format!("<!-- Written by `scripts/bench all` from {template_path}. -->\n");
+        files.push((path.to_owned(), notice + &page.text));
     }
-    let notice = format!("<!-- Written by `scripts/bench all` from {TEMPLATE}. -->\n");
-    fs::write(PAGE, notice + &page.text)?;
+    for (path, text) in files {
+        fs::write(path, text)?;
+    }
     if Path::new(PENDING).exists() {
         fs::remove_file(PENDING)?;
     }
-    println!("wrote {PAGE}");
-    let outdated = runs.iter().filter(|run| !page.text.contains(&command_block(run.1)));
+    println!("wrote {}", paths.join(" and "));
+    let written = read_all(&paths)?;
+    let outdated = runs.iter().filter(|run| !written.contains(&command_block(run.1)));
     let names: Vec<_> = outdated.map(|run| run.0).collect();
     if !names.is_empty() {
         println!("measured with an earlier command: {}", names.join(","));

@@ -7,7 +7,7 @@ use regex::Regex;
 use crate::Failure;
 use crate::tables::Table;
 
-pub const HEADER: &str = "| Workload | Compared with | FerricStore | Result | Where it is worse |\n|---|---|---|---|---|\n";
+pub const HEADER: &str = "| Workload | Compared with | FerricStore is | Result | Higher costs |\n|---|---|---|---|---|\n";
 
 /// The only quantity of which more is better.
 const THROUGHPUT: &str = "throughput";
@@ -39,33 +39,21 @@ pub fn compare(tables: &[Table], quantities: &str, fields: &str) -> Result<Strin
         let medians = ratios.iter().map(|ratio| ratio.median);
         if result.is_none() {
             let verdict = verdict(&ratios, name == THROUGHPUT);
-            result = Some(format!("{verdict} | {name} × {}", span(medians, two_decimals)));
+            result = Some(format!("{verdict} | {} times the {name}", span(medians)));
             continue;
         }
         if name == THROUGHPUT {
             return Err("throughput must be the first quantity".into());
         }
         let worse: Vec<_> = medians.filter(|median| *median >= MIN_LOSS).collect();
-        let loss = format!("{name} × {}", span(worse.iter().copied(), two_decimals));
+        let loss = format!("{name} × {}", span(worse.iter().copied()));
         match worse.len() {
             0 => {}
             count if count == ratios.len() => losses.push(loss),
-            count => losses.push(format!("{loss} in {count} of {}", ratios.len())),
+            count => losses.push(format!("{loss} in {count} of {} cases", ratios.len())),
         }
     }
     Ok(format!("{peer} | {} | {}", result.unwrap_or_default(), losses.join("; ")))
-}
-
-/// The cells after the label for `ROWS | COLUMN | UNIT`.
-pub fn quote(tables: &[Table], fields: &str) -> Result<String, Failure> {
-    let [rows, column, unit] = fields.split(" | ").collect::<Vec<_>>()[..] else {
-        return Err("expected LABEL | ROWS | COLUMN | UNIT".into());
-    };
-    let mut values = Vec::new();
-    for row in select(tables, rows, column)? {
-        values.push(numbers(&row, column)?[0]);
-    }
-    Ok(format!("– | – | {} {unit} | ", span(values.into_iter(), |value| value.to_string())))
 }
 
 fn ratios(
@@ -149,17 +137,17 @@ fn verdict(ratios: &[Ratio], is_more_better: bool) -> &'static str {
     let (wins, losses) = if is_more_better { (above, below) } else { (below, above) };
     match (wins, ratios.len() - wins - losses, losses) {
         (0, _, 0) => "Level",
-        (_, 0, 0) => "Leads",
-        (0, 0, _) => "Trails",
-        (_, _, 0) => "Level or leads",
-        (0, _, _) => "Level or trails",
-        _ => "Leads or trails",
+        (_, 0, 0) => "Better",
+        (0, 0, _) => "Worse",
+        (_, _, 0) => "Level or better",
+        (0, _, _) => "Level or worse",
+        _ => "Mixed",
     }
 }
 
-fn span(values: impl Iterator<Item = f64> + Clone, format: fn(f64) -> String) -> String {
-    let lowest = format(values.clone().fold(f64::INFINITY, f64::min));
-    let highest = format(values.fold(0.0, f64::max));
+fn span(values: impl Iterator<Item = f64> + Clone) -> String {
+    let lowest = two_decimals(values.clone().fold(f64::INFINITY, f64::min));
+    let highest = two_decimals(values.fold(0.0, f64::max));
     if lowest == highest { lowest } else { format!("{lowest}–{highest}") }
 }
 
@@ -181,21 +169,23 @@ mod tests {
         let quantities = "throughput = ratio | p99 = p99 / peer | CPU = CPU / peer";
         assert_eq!(
             compare(&parse(TABLE), quantities, "Redis | .").unwrap(),
-            "Redis | Level or leads | throughput × 1.10–2.00 | p99 × 3.00 in 1 of 2"
+            "Redis | Level or better | 1.10–2.00 times the throughput | p99 × 3.00 in 1 of 2 cases"
         );
     }
 
     #[test]
-    fn a_higher_cost_than_another_row_trails() {
+    fn a_higher_cost_than_another_row_is_worse() {
         let cells = compare(&parse(TABLE), "CPU = CPU / CPU", "SET | ^GET | ^SET").unwrap();
-        assert_eq!(cells, "SET | Trails | CPU × 2.00 | ");
+        assert_eq!(cells, "SET | Worse | 2.00 times the CPU | ");
     }
 
     #[test]
     fn a_missing_row_column_or_number_is_an_error() {
-        assert_eq!(quote(&parse(TABLE), "SET | CPU#2 | µs").unwrap(), "– | – | 9 µs | ");
-        for fields in ["DEL | CPU | µs", "SET | p50 | ms", "GET | CPU#2 | µs"] {
-            assert!(quote(&parse(TABLE), fields).is_err(), "{fields}");
+        let tables = parse(TABLE);
+        assert!(compare(&tables, "CPU = CPU#2", "Redis | SET").is_ok());
+        for (column, row) in [("CPU", "DEL"), ("p50", "SET"), ("CPU#2", "GET")] {
+            let cells = compare(&tables, &format!("CPU = {column}"), &format!("Redis | {row}"));
+            assert!(cells.is_err(), "{column} of {row}");
         }
     }
 }

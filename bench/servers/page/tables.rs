@@ -50,6 +50,24 @@ pub fn render(tables: &[Table]) -> String {
     text
 }
 
+/// Removes each table's column `Target`, and the verdicts on it in the other columns.
+pub fn without_targets(text: &str) -> String {
+    let mut kept = String::new();
+    let mut target = None;
+    for line in text.lines() {
+        let mut cells: Vec<_> = line.split('|').collect();
+        target = target.or_else(|| cells.iter().position(|cell| cell.trim() == "Target"));
+        // The line after a table has no such column.
+        target = target.filter(|column| *column < cells.len());
+        if let Some(column) = target {
+            cells.remove(column);
+        }
+        kept += &cells.join("|").replace(": met |", " |").replace(": MISSED |", " |");
+        kept.push('\n');
+    }
+    kept
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -58,5 +76,13 @@ mod tests {
     fn only_tables_with_data_are_kept() {
         let output = "get | 1\n## Empty\n| a |\n|---|\n\n## Full\nprose\n| a |\n|---|\n| 1 |\n";
         assert_eq!(render(&parse(output)), "\n**Full**\n\n| a |\n|---|\n| 1 |\n");
+    }
+
+    #[test]
+    fn removing_targets_leaves_the_figures_and_the_next_table() {
+        let first = "| Target | a |\n|--:|---|\n| 1 | 2: MISSED |\n| | 3: met |\n";
+        let next = "\n| b | c |\n|---|---|\n| 4 | 5 |\n";
+        let expected = format!("| a |\n|---|\n| 2 |\n| 3 |\n{next}");
+        assert_eq!(without_targets(&format!("{first}{next}")), expected);
     }
 }

@@ -36,9 +36,7 @@ pub struct Page<'a> {
     latest: Vec<Table>,
     bars: Vec<&'a str>,
     quantities: &'a str,
-    /// The heading and the `@run` line that still need a summary row.
-    open_section: Option<&'a str>,
-    open_run: Option<&'a str>,
+    hides_targets: bool,
 }
 
 impl<'a> Page<'a> {
@@ -47,7 +45,6 @@ impl<'a> Page<'a> {
         for line in template.lines() {
             page.add(line, results).map_err(|error| format!("at '{line}': {error}"))?;
         }
-        require_row(page.open_run.or(page.open_section))?;
         page.text = page.text.replace("@summary\n", &(summary::HEADER.to_owned() + &page.summary));
         Ok(page)
     }
@@ -55,31 +52,25 @@ impl<'a> Page<'a> {
     fn add(&mut self, line: &'a str, results: &str) -> Result<(), Failure> {
         let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
         if word == "##" {
-            require_row(self.open_run.or(self.open_section))?;
-            // The sections before the first run are the introduction.
-            self.open_section = (!self.summary.is_empty()).then_some(line);
             self.anchor = rest.to_lowercase().replace(' ', "-");
             self.anchor.retain(|c| c.is_alphanumeric() || c == '-');
             self.latest.clear();
         }
         match word {
             "@run" => {
-                require_row(self.open_run.replace(line))?;
                 let name = rest.split(' ').next().unwrap_or_default();
                 let result = result(results, name).ok_or("no result yet; use --only or --load")?;
+                let result =
+                    if self.hides_targets { &tables::without_targets(result) } else { result };
                 self.latest = tables::parse(result);
                 self.text += &marked(name, result);
             }
+            "@hide-targets" => self.hides_targets = true,
             "@quantities" => self.quantities = rest,
-            "@compare" | "@quote" => {
+            "@compare" => {
                 let (label, fields) = rest.split_once(" | ").ok_or("expected LABEL | …")?;
-                let cells = match word {
-                    "@quote" => summary::quote(&self.latest, fields)?,
-                    _ => summary::compare(&self.latest, self.quantities, fields)?,
-                };
+                let cells = summary::compare(&self.latest, self.quantities, fields)?;
                 self.summary += &format!("| [{label}](#{}) | {cells} |\n", self.anchor);
-                self.open_section = None;
-                self.open_run = None;
             }
             "@bar" => self.bars.push(rest),
             "@chart" => {
@@ -101,34 +92,31 @@ impl<'a> Page<'a> {
     }
 }
 
-fn require_row(open: Option<&str>) -> Result<(), String> {
-    open.map_or(Ok(()), |line| Err(format!("'{line}' has no summary row; add @compare or @quote")))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const TEMPLATE: &str = "@summary\n## A b\n@run a new command\n@quote Wait | . | ms | ms\n";
+    const TEMPLATE: &str = "@summary\n## A b\n@run a new command\n\
+        @quantities memory = ratio\n@compare Wait | Redis | .\n";
 
     fn old_result() -> String {
-        marked("a", "old command\n\n| ms |\n|---|\n| 7 |\n")
+        marked("a", "old command\n\n| ratio | Target |\n|---|---|\n| 7 | 2 |\n")
     }
 
     #[test]
     fn a_kept_table_keeps_its_command() {
         let page = Page::render(TEMPLATE, &old_result()).unwrap().text;
         assert!(page.contains("old command") && !page.contains("new command"));
-        assert!(page.contains("| [Wait](#a-b) | – | – | 7 ms |"));
+        assert!(page.contains("| [Wait](#a-b) | Redis | Worse | 7.00 times the memory |"));
         assert_eq!(Page::render(TEMPLATE, &page).unwrap().text, page);
     }
 
     #[test]
-    fn a_section_or_run_without_a_summary_row_is_an_error() {
-        for addition in ["## C\n", "@run a again\n", &format!("## C\n{TEMPLATE}")] {
-            let template = format!("{TEMPLATE}{addition}");
-            let error = Page::render(&template, &old_result()).err().unwrap();
-            assert!(error.to_string().contains("has no summary row"), "{error}");
-        }
+    fn targets_are_shown_unless_the_template_hides_them() {
+        assert!(Page::render(TEMPLATE, &old_result()).unwrap().text.contains("Target"));
+        let template = format!("@hide-targets\n{TEMPLATE}");
+        let page = Page::render(&template, &old_result()).unwrap().text;
+        assert!(!page.contains("Target"));
+        assert_eq!(Page::render(&template, &page).unwrap().text, page);
     }
 }
