@@ -1,5 +1,7 @@
 //! Documents that are too large to be packed: changed in place, and after a restart.
 
+mod replies;
+
 use crate::store::Store;
 
 /// A document with numbered items, some 100 bytes each.

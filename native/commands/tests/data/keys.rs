@@ -1,5 +1,7 @@
 //! Keys of any kind.
 
+mod large_values;
+
 use std::collections::BTreeSet;
 
 use crate::store::Store;

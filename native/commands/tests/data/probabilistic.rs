@@ -1,5 +1,7 @@
 //! Filters and sketches that are too large to be packed: changed in place, and after a restart.
 
+mod replies;
+
 use crate::store::Store;
 
 /// Runs a command on the numbers from `from` to `to`, in batches.

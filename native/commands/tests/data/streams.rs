@@ -1,5 +1,7 @@
 //! Streams, both small ones and those stored as objects.
 
+mod replies;
+
 use crate::store::Store;
 
 /// A stream with a group and `count` entries, each with ID `n-0` and field `f n`.

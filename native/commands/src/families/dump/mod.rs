@@ -7,8 +7,6 @@ mod restore;
 mod roots;
 mod stream;
 mod target;
-#[cfg(test)]
-mod tests;
 mod write;
 
 use std::any::Any;

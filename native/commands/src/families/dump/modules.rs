@@ -4,8 +4,6 @@
 //! which writes RedisJSON's versions 0 and 3.
 
 mod json;
-#[cfg(test)]
-mod tests;
 mod write;
 
 use ferric_engine::{Entry, Meta};

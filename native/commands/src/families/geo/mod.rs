@@ -9,8 +9,6 @@ mod polygon;
 mod rows;
 mod search;
 mod shape;
-#[cfg(test)]
-mod tests;
 mod units;
 
 pub use rows::COMMANDS;

@@ -3,8 +3,6 @@
 mod expire;
 mod read;
 mod streamed;
-#[cfg(test)]
-mod tests;
 mod write;
 
 use ferric_resp::Encoder;

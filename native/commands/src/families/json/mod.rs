@@ -14,8 +14,6 @@ mod remove;
 mod resp;
 mod set;
 mod strings;
-#[cfg(test)]
-mod tests;
 
 use ferric_engine::{Malformed, Object, account};
 use ferric_resp::Encoder;

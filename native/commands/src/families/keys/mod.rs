@@ -4,8 +4,6 @@ mod copy;
 mod delete;
 mod expire;
 mod inspect;
-#[cfg(test)]
-mod large_tests;
 mod object;
 mod rename;
 mod scan;

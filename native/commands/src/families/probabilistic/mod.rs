@@ -79,6 +79,3 @@ fn numbers(reply: &mut Encoder, pairs: &[(&str, u64)]) {
 fn has_booleans(reply: &Encoder) -> bool {
     reply.protocol() == Protocol::Resp3
 }
-
-#[cfg(test)]
-mod tests;

@@ -4,8 +4,6 @@ mod algebra;
 mod draw;
 mod members;
 mod streamed;
-#[cfg(test)]
-mod tests;
 
 use crate::families::key_specs::{counted_keys, key, key_at, keys};
 use crate::table::{Command, Flag, Trait};

@@ -14,7 +14,5 @@ mod scan;
 pub(crate) mod source;
 pub mod store;
 mod streamed;
-#[cfg(test)]
-mod tests;
 
 pub use rows::COMMANDS;

@@ -16,8 +16,6 @@ mod references;
 mod release;
 mod reply;
 mod streamed;
-#[cfg(test)]
-mod tests;
 
 use ferric_engine::Format;
 

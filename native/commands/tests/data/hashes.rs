@@ -1,3 +1,5 @@
+//! Hash commands.
+
 use ferric_resp::Value;
 use ferric_server::testing::{Fixture, encode};
 

@@ -1,3 +1,5 @@
+//! Set commands.
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use ferric_server::testing::Fixture;
