@@ -323,6 +323,7 @@ fn settings(options: OpenOptions) -> Result<(Options, ServerOptions), Refusal> {
         durability,
         version: options.version,
         commit: options.commit,
+        tuning: Default::default(),
     };
     Ok((engine, server))
 }

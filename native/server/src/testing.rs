@@ -6,6 +6,8 @@ pub(crate) mod group;
 pub(crate) mod splits;
 #[cfg(test)]
 pub(crate) mod store;
+#[cfg(test)]
+pub(crate) mod tuning;
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};

@@ -16,3 +16,4 @@ pub(crate) mod seeds;
 pub(crate) mod sparse;
 pub(crate) mod striped;
 pub(crate) mod sync;
+pub(crate) mod tuning;

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use ferric_bucket::S3Options;
 use ferric_engine::Durability;
 
+pub use super::tuning::Tuning;
+
 /// The Redis version whose command set is implemented. Clients use it to detect features.
 pub const REDIS_VERSION: &str = ferric_commands::RedisVersion::V7_4.text();
 
@@ -47,6 +49,8 @@ pub struct ServerOptions {
     /// The commit that FerricStore was built from. It is an option, because compiling it in would
     /// rebuild this crate for every commit.
     pub commit: String,
+    /// Limits that tests lower.
+    pub tuning: Tuning,
 }
 
 impl Default for ServerOptions {
@@ -68,6 +72,7 @@ impl Default for ServerOptions {
             durability: Durability::Quorum,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             commit: "unknown".to_owned(),
+            tuning: Tuning::default(),
         }
     }
 }

@@ -3,8 +3,8 @@
 
 use super::Slot;
 
-/// Blocks per span. Tests have few blocks.
-const BLOCKS: usize = if cfg!(test) { 2 } else { 128 };
+/// A span has 128 blocks.
+pub(super) const DEFAULT_SHIFT: u8 = 7;
 
 #[derive(Clone, Copy)]
 struct Span {
@@ -22,26 +22,41 @@ impl Span {
 }
 
 /// The spans of a map. Each method takes all of its blocks.
-#[derive(Clone, Default)]
-pub(super) struct Spans(Vec<Span>);
+#[derive(Clone)]
+pub(super) struct Spans {
+    spans: Vec<Span>,
+    /// The binary logarithm of the number of blocks per span. Tests lower it, as they have few.
+    shift: u8,
+}
 
-fn slots_of(slots: &[Slot], span: usize) -> &[Slot] {
-    &slots[span * BLOCKS..slots.len().min((span + 1) * BLOCKS)]
+impl Default for Spans {
+    fn default() -> Spans {
+        Spans::with_shift(DEFAULT_SHIFT)
+    }
 }
 
 impl Spans {
+    pub(super) fn with_shift(shift: u8) -> Spans {
+        Spans { spans: Vec::new(), shift }
+    }
+
+    fn slots_of<'s>(&self, slots: &'s [Slot], span: usize) -> &'s [Slot] {
+        &slots[span << self.shift..slots.len().min((span + 1) << self.shift)]
+    }
+
     /// Notes that the blocks from `at` on have moved.
     pub(super) fn rebuild_from(&mut self, slots: &[Slot], at: usize) {
-        self.0.truncate(at / BLOCKS);
-        self.0.extend(slots[at / BLOCKS * BLOCKS..].chunks(BLOCKS).map(Span::of));
+        self.spans.truncate(at >> self.shift);
+        self.spans
+            .extend(slots[at >> self.shift << self.shift..].chunks(1 << self.shift).map(Span::of));
     }
 
     /// Notes that the block at `at` had `len` entries and this density before a change.
     #[inline]
     pub(super) fn update(&mut self, slots: &[Slot], at: usize, (len, density): (usize, usize)) {
-        let (span, slot) = (&mut self.0[at / BLOCKS], &slots[at]);
+        let (span, slot) = (&mut self.spans[at >> self.shift], &slots[at]);
         if density == span.densest && slot.density() < density {
-            *span = Span::of(slots_of(slots, at / BLOCKS));
+            self.spans[at >> self.shift] = Span::of(self.slots_of(slots, at >> self.shift));
         } else {
             (span.len, span.densest) =
                 (span.len - len + slot.len, span.densest.max(slot.density()));
@@ -50,20 +65,23 @@ impl Spans {
 
     /// The greatest density of any block.
     pub(super) fn max_density(&self) -> usize {
-        self.0.iter().map(|span| span.densest).max().unwrap_or(0)
+        self.spans.iter().map(|span| span.densest).max().unwrap_or(0)
     }
 
     /// The position of the last block with the greatest density, if any has changes.
     pub(super) fn densest(&self, slots: &[Slot]) -> Option<usize> {
         let max = Some(self.max_density()).filter(|&max| max > 0)?;
-        let span = self.0.iter().rposition(|span| span.densest == max)?;
-        Some(span * BLOCKS + slots_of(slots, span).iter().rposition(|it| it.density() == max)?)
+        let span = self.spans.iter().rposition(|span| span.densest == max)?;
+        Some(
+            (span << self.shift)
+                + self.slots_of(slots, span).iter().rposition(|it| it.density() == max)?,
+        )
     }
 
     /// The number of entries before the block at `at`.
     pub(super) fn len_before(&self, slots: &[Slot], at: usize) -> usize {
-        self.0[..at / BLOCKS].iter().map(|span| span.len).sum::<usize>()
-            + slots[at / BLOCKS * BLOCKS..at].iter().map(|slot| slot.len).sum::<usize>()
+        self.spans[..at >> self.shift].iter().map(|span| span.len).sum::<usize>()
+            + slots[at >> self.shift << self.shift..at].iter().map(|slot| slot.len).sum::<usize>()
     }
 
     /// The position of the first block that `passes` rejects. It is given the lengths of spans, and
@@ -73,7 +91,10 @@ impl Spans {
         slots: &[Slot],
         passes: &mut impl FnMut(usize) -> bool,
     ) -> Option<usize> {
-        let span = self.0.iter().position(|span| !passes(span.len))?;
-        Some(span * BLOCKS + slots_of(slots, span).iter().position(|slot| !passes(slot.len))?)
+        let span = self.spans.iter().position(|span| !passes(span.len))?;
+        Some(
+            (span << self.shift)
+                + self.slots_of(slots, span).iter().position(|slot| !passes(slot.len))?,
+        )
     }
 }

@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 use ferric_engine::{PageError, PageId, PageSource, WriteBack, WriteBackRequest};
 use proptest::prelude::*;
 
+use super::spans::{DEFAULT_SHIFT, Spans};
 use super::{Delta, Map};
 use crate::rng::SampleRng;
 
@@ -70,14 +71,32 @@ impl TestPages {
 }
 
 /// A map, and the entries that it should have.
-#[derive(Default)]
 struct Checked {
     map: Map,
     pages: TestPages,
     model: BTreeMap<Vec<u8>, Vec<u8>>,
+    span_shift: u8,
+}
+
+impl Default for Checked {
+    fn default() -> Checked {
+        Checked::with_span_shift(1)
+    }
 }
 
 impl Checked {
+    fn with_span_shift(span_shift: u8) -> Checked {
+        let (map, pages, model) = Default::default();
+        let mut checked = Checked { map, pages, model, span_shift };
+        checked.rebuild_spans();
+        checked
+    }
+
+    fn rebuild_spans(&mut self) {
+        self.map.spans = Spans::with_shift(self.span_shift);
+        self.map.spans.rebuild_from(&self.map.blocks, 0);
+    }
+
     fn set(&mut self, key: &[u8], value: Option<Vec<u8>>) {
         let mut delta = Delta::default();
         match (self.model.contains_key(key), &value) {
@@ -146,6 +165,7 @@ impl Checked {
         assert_eq!(decoded.dirty().stale, self.map.dirty().stale);
         assert_eq!(decoded.footprint(), self.map.footprint());
         self.map = decoded;
+        self.rebuild_spans();
     }
 }
 
@@ -162,8 +182,9 @@ fn key(number: usize) -> Vec<u8> {
 #[test]
 fn a_map_has_the_entries_of_its_model_whenever_it_is_written_back() {
     let cases = [(40, 0, 300), (200, 400, 3000), (400, 3000, 9000), (1000, 100, 1500)];
-    for (seed, (len, dirty, keys)) in cases.into_iter().enumerate() {
-        let (mut rng, mut checked) = (SampleRng::new(seed as u64), Checked::default());
+    for (seed, (len, dirty, keys)) in cases.into_iter().cycle().take(6).enumerate() {
+        let mut rng = SampleRng::new(seed as u64);
+        let mut checked = Checked::with_span_shift([1, DEFAULT_SHIFT][seed / cases.len()]);
         let (mut most_blocks, mut most_patches) = (0, 0);
         for step in 0..3 * keys {
             // It grows, changes in place, and shrinks.

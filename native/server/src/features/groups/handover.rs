@@ -87,7 +87,8 @@ fn commit(
         slots: slots.clone(),
         first_cursor,
     };
-    let list = server.with_access(|access| handovers::list_with(access, &handover));
+    let max_handovers = server.config().options().tuning.max_handovers;
+    let list = server.with_access(|access| handovers::list_with(access, &handover, max_handovers));
     let list = list.map_err(explain)?;
     commit_record_with(server, before, record, Cause::Step, Some((handovers::KEY, &list)))
 }

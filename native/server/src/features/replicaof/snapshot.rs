@@ -34,8 +34,6 @@ use crate::state::search::definitions::{self, MAX_INDEXES};
 
 /// Larger values are written in chunks, which bounds their memory and the time they hold locks.
 const MAX_WHOLE_BYTES: usize = 8 << 20;
-/// Commands cannot fully recreate a stream's consumer groups, so streams have a higher limit.
-const MAX_WHOLE_STREAM_BYTES: usize = if cfg!(test) { 1 << 10 } else { 64 << 20 };
 /// Bytes of function libraries, as for FUNCTION LOAD.
 const MAX_LIBRARY_BYTES: usize = 256 << 20;
 /// Stands for the reserved key space in [`Names`].
@@ -64,6 +62,7 @@ pub(super) fn load(
     let held = server.with_access(|access| content_counts(&server, access));
     let (own_keys, own_libraries) = held.map_err(|_| End::Cancelled)?;
     let (old, databases) = (applier.position().clone(), server.databases());
+    let max_whole_stream_bytes = server.config().options().tuning.max_whole_stream_bytes;
     drop(server);
     let is_related =
         old.replication_id == sync.replication_id || (own_keys, own_libraries) == (0, 0);
@@ -104,8 +103,17 @@ pub(super) fn load(
     let (batch, libraries) = Default::default();
     // A standby gets the definitions as a record.
     let indexes = (!is_standby).then(Vec::new);
-    let mut loader =
-        Loader { applier, batch, position, names, libraries, indexes, db: 0, stream_db: 0 };
+    let mut loader = Loader {
+        applier,
+        batch,
+        position,
+        names,
+        libraries,
+        indexes,
+        db: 0,
+        stream_db: 0,
+        max_whole_stream_bytes,
+    };
     if !overwrites {
         loader.run(&[b"FLUSHALL"])?;
     }
@@ -189,6 +197,7 @@ struct Loader<'l, 'h> {
     db: u64,
     /// The database that the commands after the snapshot begin in.
     stream_db: u64,
+    max_whole_stream_bytes: usize,
 }
 
 impl Loader<'_, '_> {
@@ -236,7 +245,8 @@ impl Loader<'_, '_> {
             let args = [b"SET", &key.name[..], &text.0, b"PXAT", time.as_bytes()];
             return self.run(&args[..if key.expiry_ms.is_some() { 5 } else { 3 }]);
         }
-        let limit = if shape == Shape::Stream { MAX_WHOLE_STREAM_BYTES } else { MAX_WHOLE_BYTES };
+        let limit =
+            if shape == Shape::Stream { self.max_whole_stream_bytes } else { MAX_WHOLE_BYTES };
         match reader.whole_value(limit)? {
             Some(value) if value.len() <= limit => {
                 let sealed = payload::seal_as(value, key.value_type.version());

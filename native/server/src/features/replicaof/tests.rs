@@ -23,6 +23,7 @@ use crate::features::export::{Flavor, Request, Target, export_directory};
 use crate::node::server::Server;
 use crate::state::replicaof::records::{Link, Position, encode};
 use crate::testing::local_peer;
+use crate::testing::tuning::LOW_LIMITS;
 
 const ID: &str = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
 const OTHER_ID: &str = "bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb";
@@ -55,7 +56,8 @@ impl Rig {
     }
 
     fn open_with(options: Options, disk: SimIo, listener: TcpListener) -> Rig {
-        let server = Arc::new(Server::open(options, ServerOptions::default()).expect("it opens"));
+        let settings = ServerOptions { tuning: LOW_LIMITS, ..ServerOptions::default() };
+        let server = Arc::new(Server::open(options, settings).expect("it opens"));
         let hooks = Hooks { secure: |_, _| Err("no TLS".into()), woken: Box::new(|| ()) };
         run_migrations(&server, hooks).expect("a thread");
         Rig { server, disk, listener }

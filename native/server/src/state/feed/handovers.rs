@@ -15,7 +15,6 @@ use super::consumers::{self, Consumer};
 /// The reserved key. Its value is a list, the newest first, and then the frame of the newest
 /// handover that has been dropped.
 pub(crate) const KEY: &[u8] = b"feed handovers";
-const MAX_HANDOVERS: usize = if cfg!(test) { 8 } else { 1000 };
 
 const UNREADABLE: Fault = Fault::error("ERR the change feed's list of moves is corrupt");
 
@@ -104,12 +103,16 @@ pub(crate) fn late_consumer(
 }
 
 /// The value of [`KEY`] after a further handover.
-pub(crate) fn list_with(access: &mut Access<'_>, handover: &Handover) -> Result<Vec<u8>, Fault> {
+pub(crate) fn list_with(
+    access: &mut Access<'_>,
+    handover: &Handover,
+    max_handovers: usize,
+) -> Result<Vec<u8>, Fault> {
     let newest = handover.encode();
     let encode = |earlier: Vec<&[u8]>, dropped: u64| {
         let (all, mut out) = ([&[&newest[..]], &earlier[..]].concat(), Writer::default());
-        out.list(&all[..all.len().min(MAX_HANDOVERS)], |out, encoded| _ = out.bytes(encoded));
-        out.number(all.get(MAX_HANDOVERS).map_or(dropped, |encoded| frame_of(encoded)));
+        out.list(&all[..all.len().min(max_handovers)], |out, encoded| _ = out.bytes(encoded));
+        out.number(all.get(max_handovers).map_or(dropped, |encoded| frame_of(encoded)));
         out.finish()
     };
     match with_list(access, |earlier, dropped| Some(encode(earlier, dropped))) {

@@ -21,6 +21,7 @@ use crate::features::forward::outbound::Outbound;
 use crate::node::gate::Gate;
 use crate::node::server::Server;
 use crate::state::forward::Wake;
+use crate::testing::tuning::LOW_LIMITS;
 
 pub(super) const NODES: usize = 3;
 pub(super) const TIMEOUT_MS: u64 = 5000;
@@ -194,6 +195,7 @@ impl World {
             node: Some(node.to_string()),
             data_dir: self.data_dir.clone(),
             parameters: vec![("redis-cluster-port".into(), CLUSTER_PORT.to_string())],
+            tuning: LOW_LIMITS,
             ..ServerOptions::default()
         };
         let server = Server::open(self.options(&SimIo::new()), options).expect("it opens");

@@ -26,10 +26,6 @@ use crate::state::export::summary::key_name;
 use crate::state::feed::consumers;
 use crate::state::search::definitions;
 
-/// A longer value is tracked.
-const MAX_SMALL_BYTES: usize = if cfg!(test) { 256 } else { 16 << 10 };
-/// Further large values are tracked only once they change, in place of any other.
-const MAX_TRACKED: usize = if cfg!(test) { 8 } else { 1 << 16 };
 /// The keys that are scanned, and fetched from disk, together.
 const STEP_KEYS: usize = 256;
 const PART_BYTES: usize = 256 << 10;
@@ -538,7 +534,8 @@ impl Export {
         let (engine, key) =
             (server.engine(), access.key(*space, shard_of(name, server.shards()), name));
         let is_reserved = *space == engine.reserved_space();
-        let max_small_bytes = if is_reserved { usize::MAX } else { MAX_SMALL_BYTES };
+        let tuning = &server.config().options().tuning;
+        let max_small_bytes = if is_reserved { usize::MAX } else { tuning.max_untracked_bytes };
         let exported = engine.export_value(&mut access.acquire(&key)?, &key, max_small_bytes)?;
         if matches!(exported, Exported::Converting) {
             return Ok(true);
@@ -555,20 +552,28 @@ impl Export {
                 Operation::Delete { space, key }.write(&mut self.out)
             }
             Exported::Absent | Exported::Converting => {}
-            Exported::Large(value) => self.begin_large(name, value, reason),
+            Exported::Large(value) => {
+                self.begin_large(name, value, reason, tuning.max_tracked_values)
+            }
         }
         Ok(false)
     }
 
-    fn begin_large(&mut self, name: Name, value: Box<LargeValue>, reason: Reason) {
+    fn begin_large(
+        &mut self,
+        name: Name,
+        value: Box<LargeValue>,
+        reason: Reason,
+        max_tracked: usize,
+    ) {
         if reason == Reason::Changed
-            && self.tracked.len() >= MAX_TRACKED
+            && self.tracked.len() >= max_tracked
             && let Some(other) =
                 self.tracked.iter().min_by_key(|(_, it)| (it.is_root, it.complete_below))
         {
             self.forget(&other.0.clone());
         }
-        if self.tracked.len() < MAX_TRACKED {
+        if self.tracked.len() < max_tracked {
             let LargeValue { complete_below, is_root, .. } = *value;
             self.tracked.insert(name.clone(), Tracked { complete_below, is_root });
         }

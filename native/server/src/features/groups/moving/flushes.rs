@@ -13,9 +13,6 @@ use super::operation::{FlushReport, FlushStep};
 use crate::features::groups::trim::trim_batch;
 use crate::node::server::Server;
 
-/// The steps of deleting keys that follow one batch.
-const MAX_CLEARING_STEPS: usize = if cfg!(test) { 1 } else { 64 };
-
 pub(super) struct Flushes {
     /// A source of release 0.3.0 can only begin the whole move again.
     is_followed: bool,
@@ -54,7 +51,7 @@ impl Flushes {
 
     /// Deletes some of the keys of these slots that the source has flushed.
     pub(super) fn clear(&mut self, server: &Server, moving: &SlotSet) -> Result<(), String> {
-        for _ in 0..MAX_CLEARING_STEPS {
+        for _ in 0..server.config().options().tuning.max_clearing_steps {
             let Some((&database, &cursor)) = self.clearing.first_key_value() else { break };
             let kept = SlotSet::all().without(moving);
             match trim_batch(server, &kept, Trim { database, cursor, ..Trim::default() })?.cursor {

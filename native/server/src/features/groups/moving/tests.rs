@@ -14,7 +14,7 @@ use ferric_resp::Value;
 use ferric_test_support::{Deadline, seeds, wait_until};
 
 use super::*;
-use crate::base::options::ServerOptions;
+use crate::base::options::{ServerOptions, Tuning};
 use crate::features::groups::map::take_over_group;
 use crate::features::groups::record::{group_record, lead_group};
 use crate::features::groups::survey::measure_slots;
@@ -24,6 +24,7 @@ use crate::node::gate::Gate;
 use crate::state::groups::stored;
 use crate::testing::Fixture;
 use crate::testing::store::{Store, items, text};
+use crate::testing::tuning::{LOW_LIMITS, limits_of_seed};
 
 /// It has the slot of the tag `{a}`, and not that of `{b}`.
 const UPPER: &str = "8192-16383";
@@ -59,12 +60,12 @@ struct Pair {
 }
 
 fn open(disk: SimIo, id: usize) -> Store {
-    open_with_clock(disk, id, Arc::new(SystemClock))
+    open_with(disk, id, Arc::new(SystemClock), LOW_LIMITS)
 }
 
-fn open_with_clock(disk: SimIo, id: usize, clock: Arc<dyn Clock>) -> Store {
+fn open_with(disk: SimIo, id: usize, clock: Arc<dyn Clock>, tuning: Tuning) -> Store {
     let parameters = vec![("page-size".to_owned(), PAGE_BYTES.to_string())];
-    let options = ServerOptions { parameters, ..ServerOptions::default() };
+    let options = ServerOptions { parameters, tuning, ..ServerOptions::default() };
     let store = Store(Fixture::over_with(disk, options, |engine| {
         (engine.shards, engine.segment_size, engine.merge_rate) = (2 + id as u16, 256 << 10, 0);
         engine.clock = clock.clone();
@@ -82,11 +83,15 @@ fn report_version(store: &Store, version: &str) {
 
 impl Pair {
     fn new() -> Pair {
-        Pair::with_clock(&(Arc::new(SystemClock) as _))
+        Pair::with(&(Arc::new(SystemClock) as _), LOW_LIMITS)
     }
 
-    fn with_clock(clock: &Arc<dyn Clock>) -> Pair {
-        let stores = [0, 1].map(|id| open_with_clock(SimIo::new(), id, Arc::clone(clock)));
+    fn of_seed(seed: u64) -> Pair {
+        Pair::with(&(Arc::new(SystemClock) as _), limits_of_seed(seed))
+    }
+
+    fn with(clock: &Arc<dyn Clock>, tuning: Tuning) -> Pair {
+        let stores = [0, 1].map(|id| open_with(SimIo::new(), id, Arc::clone(clock), tuning));
         change_group(&stores[0].server, Change::Move(MoveChange::AddGroup(1, 7))).expect("added");
         stored::write(stores[1].server.engine(), &Record::of_added_group(7, 1, 7))
             .expect("written");
@@ -162,7 +167,9 @@ impl Pair {
             return;
         }
         self.stores[id].server.engine().close().expect("it closes");
-        self.stores[id] = open(self.stores[id].disk.clone(), id);
+        let tuning = self.stores[id].server.config().options().tuning;
+        self.stores[id] =
+            open_with(self.stores[id].disk.clone(), id, Arc::new(SystemClock), tuning);
         merge_group_map(&self.stores[id].server, &map).expect("related");
     }
 
@@ -238,9 +245,9 @@ fn random_command(random: &mut Rng) -> String {
 
 #[test]
 fn every_type_arrives_whole_under_writes_and_restarts() {
-    for seed in seeds(4) {
+    for seed in seeds(7) {
         println!("seed {seed}");
-        let (mut pair, mut random) = (Pair::new(), Rng::with_seed(seed));
+        let (mut pair, mut random) = (Pair::of_seed(seed), Rng::with_seed(seed));
         (0..2500).for_each(|_| drop(pair.stores[0].ask(&random_command(&mut random))));
         for source in [0, 1, 0] {
             pair.begin(source);
@@ -465,7 +472,7 @@ fn a_clock_that_jumps_ahead_makes_neither_the_plan_nor_the_copy_expire_keys() {
     const HOUR_MS: u64 = 3_600_000;
     // Commands go by the real time, so the stores take that for the time after the jump.
     let clock = Arc::new(ManualClock::new(SystemClock.now_ms() - HOUR_MS));
-    let mut pair = Pair::with_clock(&(clock.clone() as _));
+    let mut pair = Pair::with(&(clock.clone() as _), LOW_LIMITS);
     pair.stores[0].write("SET {a} v PX 1");
     let expiry_ms = SystemClock.now_ms() + 1;
     wait_until!(SystemClock.now_ms() > expiry_ms);

@@ -15,8 +15,6 @@ use crate::state::acl::DEFAULT;
 use crate::state::feed::cursor::Signer;
 use crate::state::replicas::link::{End, Milestone};
 
-/// The time between the marks of an idle source. The standby stores each.
-const HEARTBEAT_MS: u64 = if cfg!(test) { 20 } else { 1000 };
 /// How often a follower asks its leader whether it is up to date.
 const BARRIER_INTERVAL_MS: u64 = 100;
 
@@ -65,7 +63,8 @@ impl Marker {
         self.pin.step(&server, out.pipe.link.acked().unwrap_or(0));
         let users = self.changed_users(&server)?;
         let sent_ms = steady_ms();
-        let is_due = progress.offset > self.marked || sent_ms >= self.marked_ms + HEARTBEAT_MS;
+        let heartbeat_ms = server.config().options().tuning.standby_heartbeat_ms;
+        let is_due = progress.offset > self.marked || sent_ms >= self.marked_ms + heartbeat_ms;
         if !is_due && users.is_none() {
             return Ok(());
         }

@@ -21,8 +21,8 @@ fn assert_near(found: Size, expected: Size) {
 
 #[test]
 fn values_of_all_types_have_the_same_size_after_a_move() {
-    for seed in seeds(2) {
-        let mut pair = Pair::new();
+    for seed in seeds(4) {
+        let mut pair = Pair::of_seed(seed);
         let mut random = Rng::with_seed(seed);
         size(&pair.stores[0]);
         (0..3000).for_each(|_| drop(pair.stores[0].ask(&random_command(&mut random))));
