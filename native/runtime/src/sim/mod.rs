@@ -103,6 +103,14 @@ pub fn preempt() {
     task::current().inspect(|task| _ = task.wait(Event::Nothing, None));
 }
 
+/// The number of threads in the simulation that have not ended.
+///
+/// # Panics
+/// Outside of a simulation.
+pub fn thread_count() -> usize {
+    task::current().expect("a simulation is running").thread_count()
+}
+
 /// Adds an observation to the [`digest`]. Does nothing outside of a simulation.
 pub fn record(observation: impl Hash) {
     task::current().inspect(|task| task.record(observation));

@@ -72,6 +72,10 @@ impl Task {
         self.scheduler.lock().threads.remove(&self.id);
     }
 
+    pub(super) fn thread_count(&self) -> usize {
+        self.scheduler.lock().threads.len()
+    }
+
     /// Makes the calling thread this task.
     pub(super) fn enter(&self) {
         CURRENT.set(Some(self.clone()));
@@ -80,7 +84,7 @@ impl Task {
 
     /// Ends the simulation, whose first thread this is.
     pub(super) fn finish(&self) {
-        let is_alone = || (self.scheduler.lock().threads.len() == 1).then_some(());
+        let is_alone = || (self.thread_count() == 1).then_some(());
         if !thread::panicking() {
             self.poll_until("the other threads", Some(self.now() + SHUTDOWN_TIMEOUT), is_alone);
         }

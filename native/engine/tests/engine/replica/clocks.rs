@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::SeqCst};
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::replica::Identity;
 use ferric_engine::{Access, Clock, Engine, Meta, Options, WriteError};
+use ferric_runtime::sim;
 use ferric_test_support::{Deadline, from_env};
 
 use super::{FrameEvents, Node, Pair, SHARDS};
@@ -220,6 +221,14 @@ fn invariants_hold_with_clock_faults() {
         let mut world = World::new(seed);
         (1..=STEPS).for_each(|number| world.step(number));
         world.check_replicas();
-        world.pair.leader.engine.abandon("the test has ended");
+        // A thread that waits for a commit would outlive its store, and slow all later seeds down.
+        for node in [&world.pair.leader, &world.pair.follower] {
+            node.engine.abandon("the test has ended");
+        }
+        drop(world);
+        if sim::is_active() {
+            sim::run_until_idle();
+            assert_eq!(sim::thread_count(), 1, "threads have outlived their stores");
+        }
     }
 }
