@@ -7,6 +7,7 @@ use ferric_engine::history::refuse_unfinished_restore;
 use ferric_engine::io::{Io, LockGuard, OpenMode};
 use ferric_engine::replica::{Identity, OWNER_FILE};
 use ferric_engine::verify_backup_files;
+use ferric_runtime::sim::probe::mark;
 use sha2::{Digest, Sha256};
 
 use crate::ownership::MANIFEST;
@@ -102,6 +103,7 @@ impl Seed {
     /// Whether `store` is empty, apart from this seed's manifest, which an interrupted move leaves.
     pub(crate) fn can_move_into(&self, io: &dyn Io, store: &Path) -> bool {
         io.list(store).unwrap_or_default().iter().all(|path| {
+            mark("the move of a seed was interrupted");
             let mut manifest = Vec::new();
             file_name(path) == MANIFEST
                 && read(io, path, |chunk| manifest.extend_from_slice(chunk)).is_ok()

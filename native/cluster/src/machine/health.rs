@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use ferric_consensus::member::Divergence;
 use ferric_consensus::{Disk, ReplicaSet, Trust};
+use ferric_runtime::sim::probe::mark_if;
 
 use super::peers::KnownPeer;
 use super::{Environment, Machine, OpenStore, Peer, Store};
@@ -40,14 +41,21 @@ impl<E: Environment> Machine<E> {
         let Some(open) = self.open.as_mut().filter(|open| !open.closing) else { return };
         let free_bytes = || self.settings.io.free_space(&self.settings.dir).unwrap_or(0);
         let leads = open.role == NodeRole::Leader;
+        let segment = 1 << self.settings.segment_shift;
         self.shortage = if open.store.is_full() {
             // The store keeps refusing writes for a moment after space has been freed.
             let min_free = self.shortage.map_or(u64::MAX, |last| last.free_bytes);
             let has_led = leads || self.shortage.is_some_and(|last| last.has_led);
-            Some(Shortage { free_bytes: free_bytes().min(min_free), at: now, has_led })
+            let free = free_bytes();
+            mark_if("a former leader refuses writes after space was freed", || {
+                has_led && !leads && free.saturating_sub(min_free) >= segment
+            });
+            Some(Shortage { free_bytes: free.min(min_free), at: now, has_led })
         } else {
-            let segment = 1 << self.settings.segment_shift;
             self.shortage.filter(|last| {
+                mark_if("a follower's shortage had ended before it was measured", || {
+                    !leads && !last.has_led && last.free_bytes >= segment
+                });
                 let is_recent = last.has_led && now < last.at + SHORTAGE_EXPIRY_MS;
                 !leads && is_recent && free_bytes() < last.free_bytes + segment
             })

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ferric_consensus::member::{Member, MemberFile};
 use ferric_consensus::{FrameId, Members};
+use ferric_runtime::sim::probe::mark_if;
 
 use super::origin::Origin;
 use super::{ELECTION_TICKS, Environment, Machine, PublishedState, health};
@@ -61,7 +62,9 @@ impl<E: Environment> Machine<E> {
         }
         let seed = match seed {
             None if *cluster == 0 => {
-                Seed::find_moved(io, dir, store).map_err(failed("reading the data in"))?
+                let moved = Seed::find_moved(io, dir, store);
+                mark_if("a blank node finds its moved seed", || matches!(moved, Ok(Some(_))));
+                moved.map_err(failed("reading the data in"))?
             }
             seed => seed,
         };

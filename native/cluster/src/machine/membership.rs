@@ -3,6 +3,7 @@
 
 use ferric_consensus::member::{Member, MemberError};
 use ferric_consensus::{Change, FrameId, Log, Members};
+use ferric_runtime::sim::probe::mark_if;
 
 use super::{ELECTION_TICKS, Environment, Machine, Store};
 use crate::bootstrap;
@@ -152,6 +153,7 @@ impl<E: Environment> Machine<E> {
         let mut member = self.member.member().clone();
         let last = log.frames.last().map_or(log.before, |(frame, _)| frame.id);
         if std::mem::take(&mut membership.is_seeding) {
+            mark_if("a store is lost after a forced recovery", || member.end.is_some());
             // The whole log counts as committed, and other nodes get it only as a snapshot.
             (member.members_of, membership.horizon) = (last, last.number);
             let initial = membership.changes.iter_mut().filter(|(frame, _)| frame.number == 0);

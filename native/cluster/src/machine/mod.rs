@@ -24,6 +24,7 @@ use std::sync::Arc;
 
 use ferric_consensus::member::MemberFile;
 use ferric_consensus::{FrameId, ReplicaSet};
+use ferric_runtime::sim::probe::mark_if;
 
 pub use environment::{Environment, Peer, Store};
 pub(crate) use origin::marker as origin_marker;
@@ -127,7 +128,11 @@ impl<E: Environment> Machine<E> {
         self.reopen_failed_store();
         self.repair_store_name();
         self.watch_store();
+        mark_if("a removed node is back", || self.removed_at.is_some() && !self.is_removed());
         if !self.is_removed() || now < self.needed_until {
+            mark_if("a removed node has been elected", || {
+                self.is_removed() && self.leading().is_some()
+            });
             self.step(|set| Some(set.tick(now)));
         }
         self.expire_barriers(now);

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use ferric_consensus::Message;
+use ferric_runtime::sim::probe::mark_if;
 
 use super::{Environment, Machine, OpenStore, Store};
 use crate::status::NodeRole;
@@ -129,6 +130,7 @@ impl<E: Environment> Machine<E> {
         let able = voters.filter(|id| *id != self.id() && self.is_caught_up(*id));
         let best = able.max_by_key(|id| (!open.set.is_peer_corrupt(*id), open.set.matched(*id)));
         let Some(to) = best else { return };
+        mark_if("a corrupt leader does not serve yet", || open.set.serves_until().is_none());
         if open.set.is_peer_corrupt(to) {
             // That node may be corrupt in other frames. Trying only once for each position at which
             // a follower is stuck keeps leadership from circling.
@@ -186,6 +188,9 @@ impl<E: Environment> Machine<E> {
         }
         // Without an open store, this node cannot learn that the leader has become a member.
         if self.repair.is_unopenable && message.is_from_leader() && !message.is_corrupt() {
+            mark_if("an unknown leader restores a store", || {
+                !self.member.member().members.contains(from)
+            });
             self.set_store_aside();
         } else if self.leading().is_some() && self.member.member().members.contains(from) {
             let (end, since) = self.repair.ends.entry(from).or_insert((message.end(), now));

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use ferric_consensus::member::Divergence;
 use ferric_consensus::{Actions, Frame, FrameId, Log, Refused, ReplicaSet, Role};
 use ferric_engine::replica::{FrameInfo, LogEnd};
+use ferric_runtime::sim::probe::mark_if;
 
 use super::barriers::Barriers;
 use super::leadership::LeadershipTransfer;
@@ -33,6 +34,9 @@ impl<E: Environment> Machine<E> {
         // Raft reports only later commits, and an idle cluster has none.
         let has_frame = log.frames.iter().any(|(frame, _)| frame.id == member.members_of);
         if has_frame && member.members_of.number > log.committed {
+            mark_if("only the configuration proves the last frame's commit", || {
+                log.frames.last().is_some_and(|(frame, _)| frame.id == member.members_of)
+            });
             store.commit(member.members_of.number);
         }
         self.origin.raise_commit_index(&mut log);
@@ -192,6 +196,9 @@ impl<E: Environment> Machine<E> {
         let is_idle = |set: &ReplicaSet| set.serves_until().is_none() && !set.is_transferring();
         let idle = self.open.as_ref().filter(|it| it.role != NodeRole::Leader || is_idle(&it.set));
         if let Some(reason) = idle.and_then(|open| open.store.failure()) {
+            let is = |role| idle.is_some_and(|open| open.role == role && !open.closing);
+            mark_if("a follower's log fails between frames", || is(NodeRole::Follower));
+            mark_if("a leader's log fails before it serves", || is(NodeRole::Leader));
             self.handle_append_failure(reason);
         }
     }

@@ -17,7 +17,9 @@ mod node;
 mod operator;
 mod readers;
 mod real;
+mod regressions;
 mod rollbacks;
+mod scripted;
 mod seeds;
 mod snapshots;
 mod store;
@@ -172,76 +174,6 @@ fn invariants_hold_while_a_cluster_of_version_2_is_upgraded() {
         let first = SECOND_VERSION_SEEDS.start + seeds.start % READER_SEEDS;
         hold_invariants(kind, first..first + (seeds.end - seeds.start));
     }
-}
-
-#[test]
-fn a_copy_of_the_seed_survives_a_power_cut_while_a_snapshot_replaces_it() {
-    hold_invariants(Kind::Model, 578..579);
-}
-
-#[test]
-fn a_compaction_outlasts_two_seconds_without_a_commit() {
-    hold_invariants(Kind::Real, 2_000_000_269..2_000_000_270);
-}
-
-#[test]
-fn a_disk_is_healthy_as_soon_as_it_has_space_again() {
-    hold_invariants(Kind::Model, 1097..1098);
-}
-
-#[test]
-fn a_node_that_is_removed_while_blank_can_be_added_again() {
-    hold_invariants(Kind::Model, 51015..51016);
-}
-
-#[test]
-fn a_follower_whose_log_has_failed_reopens_it_without_further_frames() {
-    hold_invariants(Kind::Model, 51752..51753);
-}
-
-#[test]
-fn a_store_that_does_not_open_is_restored_by_a_leader_that_joined_later() {
-    hold_invariants(Kind::Model, 11311..11312);
-}
-
-#[test]
-fn a_removed_node_leads_if_the_others_cannot_be_elected_without_it() {
-    hold_invariants(Kind::Model, 14447..14448);
-}
-
-#[test]
-fn a_store_that_is_lost_right_after_a_forced_recovery_does_not_count() {
-    hold_invariants(Kind::Model, 7077..7078);
-}
-
-#[test]
-fn a_leader_whose_log_fails_before_it_serves_reopens_it() {
-    hold_invariants(Kind::Model, 22423..22424);
-}
-
-#[test]
-fn a_corrupt_leader_resigns_before_it_serves() {
-    hold_invariants(Kind::Model, 18080..18081);
-}
-
-#[test]
-fn a_snapshot_is_not_received_into_a_directory_that_member_may_name() {
-    hold_invariants(Kind::Model, 20750..20751);
-}
-
-#[test]
-fn a_follower_is_not_full_after_a_brief_shortage() {
-    hold_invariants(Kind::Model, 24924..24925);
-}
-
-#[test]
-fn a_seed_that_was_moved_for_a_failed_snapshot_is_still_a_seed() {
-    hold_invariants(Kind::Model, 85368..85369);
-}
-
-#[test]
-fn a_store_that_could_not_be_stamped_is_not_rolled_back() {
-    hold_invariants(Kind::Model, 1289..1290);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use ferric_consensus::member;
+use ferric_runtime::sim::probe::mark_if;
 
 use crate::broken::Broken;
 use crate::checks::Outcome;
@@ -125,6 +126,7 @@ impl World {
             && let Some(dir) = node.store_dir()
         {
             node.record.copy = Some((node.disk.copy(&dir), node.record.attachments));
+            node.record.has_missed_stamp = false;
         }
     }
 
@@ -135,6 +137,10 @@ impl World {
             let is_stopped = process.is_none() && record.was_stopped_gracefully;
             record.copy.as_ref().is_some_and(|(_, at)| is_stopped || *at < record.attachments)
         };
+        let is_spared = |node: &Node| {
+            node.record.copy.is_some() && node.record.has_missed_stamp && !is_noticed(node)
+        };
+        mark_if("a rollback spares an unstamped store", || self.nodes.iter().any(is_spared));
         if let Some(at) = self.nodes.iter().position(is_noticed)
             && self.take_offline(at)?
             && let Some((image, _)) = self.nodes[at].record.copy.take()

@@ -179,6 +179,8 @@ pub struct Record {
     pub was_corrupt: bool,
     /// How often the node has accepted a store.
     pub attachments: u32,
+    /// Since `copy` was taken, the node has accepted a store on a disk that reported no space.
+    pub has_missed_stamp: bool,
     /// MEMBER says where the log ends.
     pub was_stopped_gracefully: bool,
     /// A copy of the store, and `attachments` at that time.
@@ -276,6 +278,7 @@ impl World {
                     let can_record = !node.disk.is_off() && has_space;
                     let is_recorded = machine.store().is_some() && can_record;
                     node.record.attachments += u32::from(is_recorded);
+                    node.record.has_missed_stamp |= machine.store().is_some() && !has_space;
                 }
                 Input::Event(event) => {
                     if let (Event::Message(received), Some(store)) = (&event, &process.store) {

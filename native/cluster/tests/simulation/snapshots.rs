@@ -5,6 +5,7 @@ use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 use ferric_cluster::configuration::SECOND_VERSION;
 use ferric_cluster::{Event, Snapshot};
 use ferric_consensus::FrameId;
+use ferric_runtime::sim::probe::mark;
 
 use crate::broken::Broken;
 use crate::checks::Outcome;
@@ -156,6 +157,7 @@ impl World {
             return Ok(Stage::Ended(false));
         };
         if !process.published.is_spare_store_free() {
+            mark("a snapshot arrives while MEMBER may name the spare store");
             return Ok(Stage::Ended(false));
         }
         let store = process.spare_store();

@@ -1,7 +1,7 @@
 //! Lets a simulation see which branches it has reached, and switch on deliberate faults.
 //!
 //! The state belongs to one simulation, so tests that share a process do not affect each other.
-//! Without the feature `simulation`, [`mark`] and [`is_broken`] compile to nothing.
+//! Without the feature `simulation`, the marks and [`is_broken`] compile to nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +21,15 @@ pub(super) struct Probes {
 pub fn mark(name: &'static str) {
     if let Some(task) = task::current() {
         task.with_probes(|probes| *probes.marks.entry(name).or_default() += 1);
+    }
+}
+
+/// Like [`mark`], if `has_arisen` says so. That is called only in a simulation, and must have no
+/// effect, or a seed would give another run there.
+#[inline(always)]
+pub fn mark_if(name: &'static str, has_arisen: impl FnOnce() -> bool) {
+    if super::is_active() && has_arisen() {
+        mark(name);
     }
 }
 

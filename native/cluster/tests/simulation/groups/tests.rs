@@ -10,6 +10,7 @@ use super::broken::{Broken, RULES};
 use super::coverage::Coverage;
 use super::{LARGE_RUN_INTERVAL, MAX_GROUPS, Run, Totals};
 use crate::checks::Outcome;
+use crate::regressions::assert_survives;
 use crate::{MAX_FAILURES, MAX_MODEL_ATTEMPTS, seeds, watch_logs};
 
 /// The number of seeds in every test run. Fewer need not cover every fault in every stage.
@@ -98,5 +99,6 @@ fn broken_rules_of_sharding_are_caught() {
 /// In this run, the last frame of a group without slots is a change of its members.
 #[test]
 fn a_store_learns_that_its_snapshot_is_committed_in_an_idle_cluster() {
-    assert_eq!(run(3034, None, &mut Report::default()), Ok(()));
+    let run = |seed| run(seed, None, &mut Report::default());
+    assert_survives(3034, "only the configuration proves the last frame's commit", run);
 }

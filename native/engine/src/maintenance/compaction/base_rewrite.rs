@@ -5,6 +5,7 @@ use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
 use ferric_runtime::channel::recv;
+use ferric_runtime::sim::probe::mark_if;
 
 use super::control::Throttle;
 use super::statistics::SegmentInfo;
@@ -58,6 +59,7 @@ pub(super) fn rewrite_while(
         {
             return Err(CompactionError::Unwritten);
         }
+        mark_if("a rewrite outlasts a stalled commit", || tries >= MAX_ATTEMPTS);
         // A single record may have to begin a new segment, and leave the end of this one unused.
         let unused = if needed.len <= SMALL_IMAGE { needed.len + 2 * BLOCK } else { 0 };
         if !core.log.has_space_for_image(core.image_space(needed.len) + unused) {
