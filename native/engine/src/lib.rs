@@ -28,6 +28,7 @@ pub use base::clock::{Clock, ManualClock, SystemClock};
 pub use base::io;
 pub use base::platform::trim_memory;
 pub use base::prefetch::{prefetch, prefetch_all};
+pub use base::sort;
 pub use base::tuning::Tuning;
 pub use base::zeroed::ZeroedBuffer;
 pub use engine::Engine;

@@ -4,6 +4,8 @@
 //! ready at a time, syncs the log once for all of them, and waits for no lock. Threads are
 //! identified by index. A load of `None` marks a thread that has ended.
 
+use ferric_engine::sort::sort_by_key;
+
 use crate::load::Load;
 
 /// CPU use, in percent, from which a thread gets no new clients if another active thread uses less.
@@ -37,7 +39,7 @@ pub(crate) fn plan_move(own: usize, loads: &[Option<Load>]) -> Option<Move> {
 /// Decides over how many lanes each event loop of a peer should spread its clients, from the current
 /// number and the loads of the threads that serve those lanes. The caller applies the bounds.
 pub(crate) fn plan_width(width: usize, mut loads: Vec<Load>) -> usize {
-    loads.sort_by_key(|load| std::cmp::Reverse(load.percent));
+    sort_by_key(&mut loads, |load| std::cmp::Reverse(load.percent));
     let [first, second] = [0, 1].map(|rank| loads.get(rank).copied().unwrap_or_default());
     if loads.iter().any(needs_help) {
         width * 2

@@ -8,6 +8,8 @@
 mod groups;
 pub(crate) mod handshakes;
 
+use ferric_engine::sort::sort_by_key;
+
 use std::fmt::Debug;
 use std::io;
 use std::sync::Arc;
@@ -118,7 +120,7 @@ impl TlsOptions {
         let versions: Vec<_> = versions.iter().filter(|it| it.0).map(|it| it.1).collect();
         #[allow(deprecated, reason = "the other provider is a large C library")]
         let mut ring = rustls::crypto::ring::default_provider();
-        ring.cipher_suites.sort_by_key(limits_records);
+        sort_by_key(&mut ring.cipher_suites, limits_records);
         let verifier = client_auth.map(|auth| Verifier::new(auth, &certifier));
         let schemes = schemes.into_iter().map(SignatureScheme::from).collect();
         let chain = chain.into_iter().map(CertificateDer::from).collect();

@@ -105,7 +105,7 @@ impl Builder {
         self,
         run: impl FnOnce() -> T + Send + 'static,
     ) -> io::Result<JoinHandle<T>> {
-        let (builder, task, run) = self.prepare(run);
+        let (builder, task, run) = self.prepare(Box::new(run));
         let os = builder.spawn(run).inspect_err(|_| task.iter().for_each(Task::discard))?;
         Ok(JoinHandle { os, task })
     }
@@ -117,7 +117,7 @@ impl Builder {
         scope: &Scope<'scope, '_>,
         run: impl FnOnce() -> T + Send + 'scope,
     ) -> io::Result<ScopedJoinHandle<'scope, T>> {
-        let (builder, task, run) = self.prepare(run);
+        let (builder, task, run) = self.prepare(Box::new(run));
         let os = builder.spawn_scoped(scope.os, run);
         let os = os.inspect_err(|_| task.iter().for_each(Task::discard))?;
         scope.tasks.borrow_mut().extend(task.clone());
@@ -129,14 +129,19 @@ impl Builder {
         self.stack_bytes.into_iter().fold(builder, os::Builder::stack_size)
     }
 
-    fn prepare<T: Send>(
+    /// `run` is boxed, so that starting a thread is not compiled again for each closure.
+    fn prepare<'r, T: Send + 'r>(
         self,
-        run: impl FnOnce() -> T + Send,
-    ) -> (os::Builder, Option<Task>, impl FnOnce() -> T + Send) {
+        run: Box<dyn FnOnce() -> T + Send + 'r>,
+    ) -> (os::Builder, Option<Task>, impl FnOnce() -> T + Send + 'r) {
         let task = task::current().map(|parent| parent.add_sibling(&self.name));
         let (builder, own) = (self.os_builder(), task.clone());
         let run = move || match own {
-            Some(task) => task.run(self.os_builder(), run),
+            Some(task) => {
+                let mut result = None;
+                task.run(self.os_builder(), Box::new(|| result = Some(run())));
+                result.expect("the task has run")
+            }
             None => run(),
         };
         (builder, task, run)

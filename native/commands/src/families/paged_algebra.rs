@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::ops::{ControlFlow, Range};
 
 use ferric_engine::account::SMALL_WORK_BYTES;
+use ferric_engine::sort::sort_by_key;
 use ferric_engine::{Draft, Format, Keep, Key, Locked, PageReader};
 use ferric_values::keyed::{self, Root};
 use ferric_values::set::{self, Set};
@@ -340,7 +341,7 @@ impl<'k, 'e> Inputs<'k, 'e> {
         let inputs = 0..self.values.len();
         let lens = inputs.clone().map(|input| self.read(input, |source| source.len()));
         let (lens, mut order) = (lens.collect::<Result<Vec<_>, _>>()?, inputs.collect::<Vec<_>>());
-        order.sort_by_key(|&input| lens[input]);
+        sort_by_key(&mut order, |&input| lens[input]);
         Ok(order)
     }
 

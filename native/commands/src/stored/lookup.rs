@@ -107,7 +107,7 @@ impl<'c> Lookup<'c> {
 
     /// Calls `use_entry` once, unless the key cannot be read. Not generic: a hundred commands share
     /// this code.
-    fn show(
+    pub(super) fn show(
         &self,
         access: &mut Access<'_>,
         key: &Key,

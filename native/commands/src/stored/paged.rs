@@ -8,7 +8,7 @@ use ferric_engine::{Access, Entry, Keep, Key, Locked, PageReader};
 use ferric_values::{Collection, StoredValue, keyed, registry};
 
 use super::Lookup;
-use crate::fault::Fault;
+use crate::fault::{Fault, Outcome};
 
 /// Whether a value has pages.
 #[inline]
@@ -35,17 +35,36 @@ impl Lookup<'_> {
         key: &Key<'_>,
         use_entry: impl FnOnce(Option<Entry<'_>>, &mut PageReader<'_>) -> Result<R, Fault>,
     ) -> Result<R, Fault> {
+        let mut use_entry = Some(use_entry);
+        let mut result = None;
+        self.show_paged(access, key, &mut |entry, pages| {
+            result = use_entry.take().map(|it| it(entry, pages));
+        })?;
+        result.expect("the entry has been shown once")
+    }
+
+    /// Calls `use_entry` once, unless the key cannot be read. Not generic: most reads of
+    /// collections share this code.
+    fn show_paged(
+        &self,
+        access: &mut Access<'_>,
+        key: &Key<'_>,
+        use_entry: &mut dyn FnMut(Option<Entry<'_>>, &mut PageReader<'_>),
+    ) -> Outcome {
         if self.is_long()
             && access.value_info(key)?.is_some_and(|value_info| registry::is_paged(value_info.meta))
         {
             let mut locked = access.acquire(key)?;
             self.read(&mut locked, key)?;
-            return self.again().with_pages(&mut locked, key, Keep::Pages, use_entry);
+            return self.again().with_pages(&mut locked, key, Keep::Pages, |entry, pages| {
+                use_entry(entry, pages);
+                Ok(())
+            });
         }
         let mut pages = access.page_reader();
-        let result = self.view(access, key, |entry| use_entry(entry, &mut pages));
+        let result = self.show(access, key, &mut |entry| use_entry(entry, &mut pages));
         access.note_pages(&pages);
-        result
+        Ok(result?)
     }
 
     /// [`Lookup::view_paged`] of a collection.

@@ -9,6 +9,7 @@ pub(crate) mod log_once;
 pub(crate) mod platform;
 pub(crate) mod prefetch;
 pub(crate) mod probe;
+pub mod sort;
 pub(crate) mod sync;
 pub(crate) mod thread_pool;
 pub(crate) mod tuning;

@@ -8,6 +8,7 @@ use ferric_runtime::random::HashSet;
 use super::layout::Layout;
 use super::report::{CheckReport, Impact};
 use crate::base::io::{Io, OpenMode};
+use crate::base::sort::sort_by_key;
 use crate::format::address::disk_record;
 use crate::format::names::CHECKPOINT_PREFIX;
 use crate::format::spaces::is_hidden;
@@ -115,7 +116,7 @@ fn ranges(layout: &Layout, footer: &Footer) -> Vec<Range<u64>> {
             in_tail || named.contains(&(range.start >> layout.shift))
         })
         .collect();
-    ranges.sort_unstable_by_key(|range| range.start);
+    sort_by_key(&mut ranges, |range| range.start);
     ranges
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::report::{CheckReport, Impact};
 use crate::base::io::{File, Io, LOCK_FILE, OpenFiles, OpenMode};
+use crate::base::sort::sort_by_key;
 use crate::features::cloud::OWNERSHIP_FILES;
 use crate::format::address::{MERGED, Region};
 use crate::format::error::OpenError;
@@ -197,7 +198,7 @@ impl Layout {
             checkpoints: names.checkpoints,
         };
         segments.retain_mut(|segment| layout.belongs(segment, report));
-        segments.sort_by_key(|segment| (segment.merged, segment.id));
+        sort_by_key(&mut segments, |segment| (segment.merged, segment.id));
         layout.segments = segments;
         layout.list = list;
         layout.apply_list(dir, report);

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::report::{CheckReport, Impact};
 use crate::base::io::Io;
 use crate::base::probe::broken;
+use crate::base::sort::sort_by;
 use crate::format::error::{Corruption, OpenError};
 use crate::maintenance::recovery::{UNKNOWN_END, validate};
 
@@ -43,5 +44,5 @@ pub(super) fn predict_start(io: &Arc<dyn Io>, dir: &Path, report: &mut CheckRepo
             report.damage(&file, (offset, 0), what, Impact::Records);
         }
     }
-    report.corruptions.sort_by(|a, b| (&a.file, a.offset).cmp(&(&b.file, b.offset)));
+    sort_by(&mut report.corruptions, |a, b| (&a.file, a.offset).cmp(&(&b.file, b.offset)));
 }

@@ -92,7 +92,7 @@ impl Task {
     }
 
     /// Waits for the first turn, runs `body`, and passes the turn on.
-    pub(crate) fn run<T: Send>(&self, builder: Builder, body: impl FnOnce() -> T + Send) -> T {
+    pub(crate) fn run(&self, builder: Builder, body: Box<dyn FnOnce() + Send + '_>) {
         self.await_turn(&mut self.scheduler.lock());
         let outcome = self.run_on_new_thread(builder, body);
         let mut scheduler = self.scheduler.lock();
@@ -101,7 +101,7 @@ impl Task {
         scheduler.progress += 1;
         scheduler.switch();
         drop(scheduler);
-        outcome.unwrap_or_else(|panic| resume_unwind(panic))
+        outcome.unwrap_or_else(|panic| resume_unwind(panic));
     }
 
     /// The extra thread lets the destructors of thread-local values, which free deferred memory,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_engine::account::Purpose;
+use ferric_engine::sort::sort_by_key;
 
 use crate::base::control::Control;
 use crate::node::buffers::charge_all;
@@ -97,7 +98,7 @@ impl Server {
         let (gone, mut others): (Vec<_>, Vec<_>) = clients.into_iter().partition(must_disconnect);
         if limit > 0 {
             others.retain(|client| client.peer.transport != Transport::Embedded);
-            others.sort_by_key(|client| client.memory());
+            sort_by_key(&mut others, |client| client.memory());
         }
         let mut total: usize = others.iter().map(|client| client.memory()).sum();
         let mut evicted = Vec::new();

@@ -26,6 +26,7 @@ use std::any::Any;
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
+use ferric_engine::sort::sort_by_key;
 use ferric_engine::{
     Dirty, Footprint, Image, Malformed, Meta, Object, PageError, PageId, PageSource, Paged,
     Upcoming, WriteBack, WriteBackRequest,
@@ -339,7 +340,7 @@ impl<'a> Elements<'a> {
     pub fn prefetch(self, names: &mut dyn Iterator<Item = &[u8]>) {
         let mut ids = Vec::new();
         names.for_each(|name| self.root.element_pages(name, &mut ids));
-        ids.sort_unstable_by_key(|id| id.number);
+        sort_by_key(&mut ids, |id| id.number);
         ids.dedup();
         if ids.len() > 1 {
             self.read(|_, pages| pages.prefetch(&mut ids.into_iter()));

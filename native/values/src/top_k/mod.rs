@@ -12,6 +12,7 @@ pub use add::Addition;
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use ferric_engine::sort::sort_by_key;
 use ferric_engine::{Image, Malformed, Object};
 
 use super::cells::{self, Cells, Frozen};
@@ -288,7 +289,7 @@ impl Parts<'_> {
     pub fn list(&self) -> Vec<(&[u8], u32)> {
         let mut list: Vec<_> = self.kept.iter().map(|kept| (&*kept.item, kept.count)).collect();
         list.retain(|(_, count)| *count > 0);
-        list.sort_by_key(|(_, count)| Reverse(*count));
+        sort_by_key(&mut list, |(_, count)| Reverse(*count));
         list
     }
 }

@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use ferric_engine::sort::sort_by_key;
 use ferric_engine::{Entry, Malformed, Meta, PageSource};
 use ferric_rdb::encode::{NodeSize, Writer};
 use ferric_rdb::payload;
@@ -143,7 +144,7 @@ fn write_hash(writer: &mut Writer, hash: hash::Live<'_>, flags: u8, target: Targ
         (Some(earliest), true) => writer.expiring_hash(fields.len(), earliest, fields),
         (Some(earliest), false) => {
             // Fields without an expiry sort last.
-            fields.sort_by_key(|(_, _, expiry)| expiry.wrapping_sub(1));
+            sort_by_key(&mut fields, |(_, _, expiry)| expiry.wrapping_sub(1));
             writer.small_expiring_hash(earliest, fields);
         }
     }

@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering;
 
 use super::Cloud;
 use crate::base::io::File;
+use crate::base::sort::sort_by_key;
 use crate::format::address::is_in_log;
 use crate::log::remote_file::{RemoteFile, stored_len};
 use crate::log::{SegmentState, heat};
@@ -93,7 +94,9 @@ impl Cloud {
             list.push(Candidate { state, file, bytes });
         }
         for list in [&mut placement.merged, &mut placement.log, &mut placement.remote] {
-            list.sort_by_key(|it| (heat(&it.state), it.state.summary.map(|it| it.max_sequence)));
+            sort_by_key(list, |it| {
+                (heat(&it.state), it.state.summary.map(|it| it.max_sequence))
+            });
         }
         if placement.limit > 0 {
             let over = placement.local.saturating_sub(placement.level(TARGET));

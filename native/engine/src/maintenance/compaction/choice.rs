@@ -8,6 +8,7 @@ use ferric_runtime::random::HashSet;
 use super::estimate::{Estimate, TOMBSTONE};
 use super::remote::{awaits_compaction, coldest_of_log};
 use super::statistics::{SegmentInfo, SegmentStats};
+use crate::base::sort::{sort_by, sort_by_key};
 use crate::format::address::Region;
 use crate::store::disk_budget::DEFAULT_GARBAGE_PERMILLE;
 
@@ -154,7 +155,7 @@ fn by_garbage(
         .collect();
     // Among similar segments the oldest comes first: it needs no tombstones, and lets those of
     // others be dropped.
-    scored.sort_by_key(|(it, known)| {
+    sort_by_key(&mut scored, |(it, known)| {
         (Reverse(it.garbage() / SIMILAR_PERMILLE), known.summary.min_sequence)
     });
     // One value that cannot get a new base must not fail a round for other segments.
@@ -204,7 +205,7 @@ fn by_benefit(stats: &SegmentStats, usable: &[SegmentInfo], effort: Effort) -> V
             ((1.0 - used) * age / (1.0 + used), *known)
         })
         .collect();
-    scored.sort_by(|a, b| b.0.total_cmp(&a.0));
+    sort_by(&mut scored, |a, b| b.0.total_cmp(&a.0));
     scored.into_iter().map(|(_, known)| known).collect()
 }
 
@@ -270,7 +271,7 @@ fn oldest(usable: &[SegmentInfo], youngest: u64) -> Vec<SegmentInfo> {
     let pins =
         |known: &&SegmentInfo| known.dead_values() > 0 && known.summary.min_sequence < youngest;
     let mut chosen: Vec<SegmentInfo> = usable.iter().filter(pins).copied().collect();
-    chosen.sort_by_key(|known| known.summary.min_sequence);
+    sort_by_key(&mut chosen, |known| known.summary.min_sequence);
     chosen
 }
 

@@ -5,6 +5,7 @@ use ferric_runtime::random::HashSet;
 
 use super::choice::Effort;
 use super::statistics::{SegmentInfo, SegmentStats, dead_values};
+use crate::base::sort::sort_by_key;
 use crate::format::address::Region;
 use crate::format::record::summary::Summary;
 use crate::keyspace::live::Share;
@@ -81,7 +82,7 @@ pub(super) fn coldest_of_log(
 ) -> Vec<SegmentInfo> {
     let mut log: Vec<SegmentInfo> =
         usable.iter().filter(|it| it.region == Region::Log).copied().collect();
-    log.sort_by_key(|known| (stats.heat.get(&known.number), known.number));
+    sort_by_key(&mut log, |known| (stats.heat.get(&known.number), known.number));
     let mut before = 0;
     log.retain(|known| {
         let is_needed = before < bytes;

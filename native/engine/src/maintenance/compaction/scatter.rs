@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use ferric_runtime::random::HashMap;
 
+use crate::base::sort::sort_by_key;
 use crate::format::address::{ChainLocation, is_in_log};
 use crate::format::record::delta::Member;
 use crate::keyspace::chains::{Chain, ColdValue};
@@ -74,7 +75,7 @@ impl Scatter {
                 }
             }
         }
-        scatter.rewrites.sort_unstable_by_key(|rewrite| rewrite.rank);
+        sort_by_key(&mut scatter.rewrites, |rewrite| rewrite.rank);
         scatter
     }
 

@@ -2,6 +2,7 @@
 
 use ferric_runtime::random::{HashMap, HashSet};
 
+use crate::base::sort::sort_by_key;
 use crate::format::address::{Region, region};
 use crate::format::record::summary::Summary;
 use crate::keyspace::live::Share;
@@ -107,7 +108,7 @@ impl SegmentStats {
             min_sequence: known.summary.min_sequence,
         };
         let mut pins: Vec<Pin> = pinning.map(pin).collect();
-        pins.sort_unstable_by_key(|pin| pin.min_sequence);
+        sort_by_key(&mut pins, |pin| pin.min_sequence);
         let (record_bytes, remote, heat) = Default::default();
         SegmentStats { segment_size, known, record_bytes, remote, heat, unknown, pins }
     }

@@ -9,6 +9,7 @@
 use ferric_runtime::random::HashMap;
 
 use crate::base::io::{BatchReader, Io, Read};
+use crate::base::sort::sort_by_key;
 use crate::format::address::{Region, region};
 use crate::format::record::{HEADER, Header, Kind, total_len, u32_at};
 use crate::keyspace::index::Slot;
@@ -93,7 +94,7 @@ fn draw(shards: &[Shard], of: Region) -> Vec<Sample> {
         }
     }
     // Each file is then opened once.
-    samples.sort_unstable_by_key(|sample| sample.slot.address());
+    sort_by_key(&mut samples, |sample| sample.slot.address());
     samples
 }
 

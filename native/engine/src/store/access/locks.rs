@@ -153,11 +153,15 @@ impl<'e> Access<'e> {
     ) -> Result<Locked<'_, 'e>, Contended> {
         let hints: SmallVec<[Hint; PREFETCH_THRESHOLD]> =
             keys.into_iter().map(|key| (*key).into()).collect();
+        self.acquire_hinted(&hints)
+    }
+
+    fn acquire_hinted(&mut self, hints: &[Hint]) -> Result<Locked<'_, 'e>, Contended> {
         if hints.len() > PREFETCH_THRESHOLD && self.is_large(hints[0].space) {
             self.warm_up(&hints[..hints.len().min(MAX_PREFETCHED_KEYS)]);
         }
         if self.holds_keys() {
-            return Ok(Locked { shards: self.hold_and_lock(&hints)?, access: self });
+            return Ok(Locked { shards: self.hold_and_lock(hints)?, access: self });
         }
         // Reuses the memory of the previous command's.
         let mut several = std::mem::take(&mut self.locked_keys.several);

@@ -175,6 +175,21 @@ impl<'e> Locked<'_, 'e> {
         keep: Keep,
         read: impl FnOnce(Entry<'_>, &mut PageReader<'e>) -> R,
     ) -> Result<R, ReadError> {
+        let mut read = Some(read);
+        let mut result = None;
+        self.show_pages(key, keep, &mut |entry, pages| {
+            result = read.take().map(|read| read(entry, pages));
+        })?;
+        Ok(result.expect("the pages have been shown once"))
+    }
+
+    /// Calls `read` once, unless it fails. Not generic: a hundred commands share this code.
+    fn show_pages(
+        &mut self,
+        key: &Key<'_>,
+        keep: Keep,
+        read: &mut dyn FnMut(Entry<'_>, &mut PageReader<'e>),
+    ) -> Result<(), ReadError> {
         let core = self.access.core;
         let entry = self.peek(key)?.ok_or(ReadError::Damaged)?;
         let (meta, idle_seconds) = (entry.meta, entry.idle_seconds);
@@ -183,12 +198,11 @@ impl<'e> Locked<'_, 'e> {
         let mut reader = PageReader::new(core, true);
         // A script that pops one element after another reads each page once.
         reader.loaded = self.access.loaded_page.take();
-        let (result, loaded) = self.suspend_with(&[*key], vec![Arc::clone(&root)], keep, || {
-            let result = read(Entry::of_object(meta, &*root, idle_seconds), &mut reader);
-            (result, { reader }.loaded)
+        self.access.loaded_page = self.suspend_with(&[*key], vec![Arc::clone(&root)], keep, || {
+            read(Entry::of_object(meta, &*root, idle_seconds), &mut reader);
+            { reader }.loaded
         });
-        self.access.loaded_page = loaded;
-        Ok(result)
+        Ok(())
     }
 
     /// A reader for any number of pages, which waits for the disk. Only for use within
@@ -208,13 +222,18 @@ impl<'e> Locked<'_, 'e> {
         keep: Keep,
         work: impl FnOnce() -> R,
     ) -> Result<R, ReadError> {
+        let roots = if keep == Keep::Pages { self.snapshot_roots(keys)? } else { Vec::new() };
+        Ok(self.suspend_with(keys, roots, keep, work))
+    }
+
+    fn snapshot_roots(&mut self, keys: &[Key<'_>]) -> Result<Vec<Arc<dyn Object>>, ReadError> {
         let mut roots = Vec::new();
-        for key in keys.iter().filter(|_| keep == Keep::Pages) {
+        for key in keys {
             let root = self.peek(key)?.and_then(|entry| entry.object);
             let root = root.filter(|root| root.paged().is_some()).and_then(Object::snapshot);
             roots.extend(root.map(Arc::from));
         }
-        Ok(self.suspend_with(keys, roots, keep, work))
+        Ok(roots)
     }
 
     /// [`Locked::suspend`], given snapshots of the keys' roots.
@@ -225,6 +244,20 @@ impl<'e> Locked<'_, 'e> {
         keep: Keep,
         work: impl FnOnce() -> R,
     ) -> R {
+        let mut work = Some(work);
+        let mut result = None;
+        self.run_suspended(keys, roots, keep, &mut || result = work.take().map(|work| work()));
+        result.expect("the work has run once")
+    }
+
+    /// Calls `work` once. Not generic, so that its callers share this code.
+    fn run_suspended(
+        &mut self,
+        keys: &[Key<'_>],
+        roots: Vec<Arc<dyn Object>>,
+        keep: Keep,
+        work: &mut dyn FnMut(),
+    ) {
         // A follower must not block replication, so it deletes pages even while they are being
         // read. The read then fails, and the leader answers it.
         if keep == Keep::Pages && !self.access.is_in_transaction() {
@@ -235,14 +268,13 @@ impl<'e> Locked<'_, 'e> {
             return self.access.guard.repin_after(work);
         }
         let _reserved = self.reserve();
-        let result = self.unlocked(|access| access.guard.repin_after(work));
+        self.unlocked(|access| access.guard.repin_after(work));
         // A root may have been evicted meanwhile. Restarting the command for that would repeat its
         // work.
         let mut fetched = WorkingSet::default();
         while keys.iter().any(|key| self.peek(key).err() == Some(ReadError::Cold)) {
             self.unlocked(|access| access.wait_unlocked(&mut fetched));
         }
-        result
     }
 
     /// Reserves the keys for which the shards were locked, or all that a transaction has used. If
@@ -259,11 +291,12 @@ impl<'e> Locked<'_, 'e> {
     }
 
     /// Runs `act` without the locks of the shards, in which something is reserved.
-    fn unlocked<R>(&mut self, act: impl FnOnce(&mut Access<'e>) -> R) -> R {
+    fn unlocked(&mut self, act: impl FnOnce(&mut Access<'e>)) {
         self.revert_tentative();
         let has_whole_shards = self.shards.iter().all(|(_, it)| it.has_reserved(Scope::NO_KEYS));
         let numbers: SmallVec<[u16; 8]> = self.shards.drain(..).map(|(number, _)| number).collect();
-        let (core, result) = (self.access.core, act(self.access));
+        let core = self.access.core;
+        act(self.access);
         self.access.keeps = super::Keeping::Nothing;
         if has_whole_shards {
             let lock =
@@ -276,7 +309,6 @@ impl<'e> Locked<'_, 'e> {
                 self.access.without_timeout(|it| it.take_unreserved(&numbers, Scope::NO_KEYS));
             self.shards = shards.expect("locked without a timeout");
         }
-        result
     }
 
     /// Lets `target` refer to the pages of `source`, if it has any. Must be called before the value

@@ -10,6 +10,7 @@ use ferric_runtime::random::HashSet;
 use ferric_runtime::time;
 
 use crate::base::io::File;
+use crate::base::sort::sort_by_key;
 use crate::format::address::ChainLocation;
 use crate::format::record::frame::BLOCK;
 use crate::format::record::hint::{Hint, HintEntry};
@@ -76,7 +77,7 @@ impl Inspection {
         // Records that are not on disk yet would appear unreadable.
         let unwritten = core.log.durable()..crate::format::address::MERGED;
         left.retain(|needed| !unwritten.contains(&needed.record));
-        left.sort_unstable_by_key(|needed| std::cmp::Reverse(needed.record));
+        sort_by_key(&mut left, |needed| std::cmp::Reverse(needed.record));
         Some(Inspection { number, left, downloaded })
     }
 

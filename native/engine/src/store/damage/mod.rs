@@ -17,6 +17,7 @@ use ferric_runtime::random::HashSet;
 
 pub(crate) use monitor::CorruptionMonitor;
 
+use crate::base::sort::sort_by;
 use crate::format::address::ChainLocation;
 use crate::format::spaces::is_hidden;
 use crate::keyspace::shard::CorruptValue;
@@ -62,7 +63,7 @@ impl Core {
                 }
             }
         }
-        listed.sort_by(|a, b| (&a.file, a.offset, &a.key).cmp(&(&b.file, b.offset, &b.key)));
+        sort_by(&mut listed, |a, b| (&a.file, a.offset, &a.key).cmp(&(&b.file, b.offset, &b.key)));
         listed.truncate(limit);
         listed
     }

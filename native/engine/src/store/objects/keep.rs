@@ -8,6 +8,7 @@
 use std::cmp::Reverse;
 use std::sync::atomic::Ordering;
 
+use crate::base::sort::sort_by_key;
 use crate::keyspace::chains::Chain;
 use crate::store::core::Core;
 
@@ -70,7 +71,7 @@ impl Core {
             (self.collections.objects().choosing.lock(), self.residency.memory().max());
         self.collections.objects().heap.set_min_large(self.min_large());
         let mut large = self.large_objects();
-        large.sort_unstable_by_key(|it| (it.idle_s, !it.is_kept, Reverse(it.bytes)));
+        sort_by_key(&mut large, |it| (it.idle_s, !it.is_kept, Reverse(it.bytes)));
         let in_use = large.iter().enumerate().filter(|(_, it)| it.is_in_use);
         let largest = in_use.max_by_key(|(_, it)| (it.bytes, it.is_kept)).map(|(at, _)| at);
         let share = self.collections.objects().capacity() / 4 * KEPT_QUARTERS;

@@ -6,6 +6,7 @@
 //! quarter of the records' share, since recent writes are often read soon. The read cache gets the
 //! other three quarters: it keeps the records in use, wherever they were written.
 
+use crate::base::sort::sort_by_key;
 use std::cmp::Reverse;
 
 /// When not all segments fit, the newest get the remaining bytes divided by this.
@@ -83,7 +84,7 @@ pub(super) fn beside(bytes: u64, objects: u64) -> u64 {
 pub(super) fn cache_limits(bytes: u64, used: &[u64]) -> Vec<u64> {
     let equal = bytes / used.len() as u64;
     let mut order: Vec<usize> = (0..used.len()).collect();
-    order.sort_by_key(|&shard| used[shard]);
+    sort_by_key(&mut order, |&shard| used[shard]);
     let (mut limits, mut left) = (vec![0; used.len()], bytes);
     for (done, &shard) in order.iter().enumerate() {
         let wanted = used[shard] + used[shard] / GROWTH_DIVISOR + equal / SPARE_DIVISOR;
@@ -118,7 +119,7 @@ pub(super) fn plan(bytes: u64, mut segments: Vec<Candidate>) -> Plan {
     let all_in = segments.iter().all(|segment| segment.in_memory);
     let bound = if all_in { bytes } else { bytes - bytes / HYSTERESIS_DIVISOR };
     let for_segments = if total <= bound { total } else { bytes / WARM_DIVISOR };
-    segments.sort_unstable_by_key(|segment| (!segment.in_log, Reverse(segment.number)));
+    sort_by_key(&mut segments, |segment| (!segment.in_log, Reverse(segment.number)));
     let mut used = 0;
     let mut warm = Vec::new();
     for segment in segments {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use ferric_commands::families::help;
 use ferric_commands::slot::{SLOTS, slot_of};
+use ferric_engine::sort::sort_by_key;
 use ferric_resp::Encoder;
 use ferric_values::numbers::parse_i64;
 
@@ -130,7 +131,7 @@ fn slots(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         shard.slots.ranges().into_iter().map(|range| (range.into_inner(), &shard.topology))
     });
     let (mut ranges, reply) = (ranges.collect::<Vec<_>>(), &mut *ctx.reply);
-    ranges.sort_by_key(|(range, _)| *range);
+    sort_by_key(&mut ranges, |(range, _)| *range);
     reply.array(ranges.len());
     for ((first, last), topology) in ranges {
         reply.array(3 + topology.replicas.len());

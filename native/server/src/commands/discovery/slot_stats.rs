@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use ferric_engine::sort::sort_by_key;
 use ferric_sharding::{SLOTS, SlotSet};
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
@@ -87,8 +88,8 @@ pub(super) fn slot_stats(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         Choice::Range(first, last) => rows.retain(|(slot, _)| (first..=last).contains(slot)),
         Choice::Order { metric, limit, is_descending } => {
             match is_descending {
-                true => rows.sort_by_key(|(_, values)| Reverse(values[metric])),
-                false => rows.sort_by_key(|(_, values)| values[metric]),
+                true => sort_by_key(&mut rows, |(_, values)| Reverse(values[metric])),
+                false => sort_by_key(&mut rows, |(_, values)| values[metric]),
             }
             rows.truncate(limit);
         }

@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use ferric_engine::history::TIMELINE_FILE;
+use ferric_engine::sort::sort_by_key;
 use ferric_engine::{Engine, Options};
 use ferric_fields::{Reader, Writer};
 use ferric_sharding::{Change, GroupId, MAX_GROUPS, MoveChange, Record};
@@ -106,7 +107,7 @@ pub fn write_first_store(mut options: Options, contents: &[u8]) -> Result<(), St
     listed.write(&listing::text(record.id, &record.slots, &[])).map_err(|error| failed(&error))?;
     let mut files = files_in(&draft)?;
     // Until the manifest has moved, the node is still empty.
-    files.sort_by_key(|path| path.ends_with(MANIFEST));
+    sort_by_key(&mut files, |path| path.ends_with(MANIFEST));
     for path in files {
         let moved = match path.file_name().filter(|name| *name != "LOCK" && *name != TIMELINE_FILE)
         {

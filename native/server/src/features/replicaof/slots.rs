@@ -2,6 +2,7 @@
 
 use ferric_commands::slot::slot_of;
 use ferric_commands::table::{CommandEntry, keys_of};
+use ferric_engine::sort::sort_by_key;
 use ferric_sharding::SlotSet;
 
 use crate::node::context::Args;
@@ -45,7 +46,7 @@ impl Shard {
                 is_resharding: !moving.is_empty(),
             });
         }
-        shards.sort_by_key(|shard| shard.slots.first());
+        sort_by_key(&mut shards, |shard| shard.slots.first());
         Some(shards)
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use ferric_engine::{Access, Attachment};
+use ferric_engine::{Access, Attachment, Engine};
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::thread;
 
@@ -63,16 +63,26 @@ impl Server {
         &self,
         mut operation: impl FnMut(&mut Access<'_>) -> Result<T, Fault>,
     ) -> Result<T, Fault> {
-        let mut access = self.engine().enter(wall_clock_us() / 1000);
-        for attempt in 0..MAX_ATTEMPTS {
-            match with_steady_clock(&mut access, |access, _| operation(access)) {
-                Err(Fault::Rerun(Rerun::Cold)) => access.wait_for_missing(attempt),
-                Err(Fault::Rerun(Rerun::Contended)) => {}
-                outcome => return outcome,
-            }
-        }
-        Err(Fault::Rerun(Rerun::Busy))
+        let mut result = None;
+        retry(self.engine(), &mut |access| operation(access).map(|it| result = Some(it)))?;
+        Ok(result.expect("the operation has succeeded"))
     }
+}
+
+/// The loop of [`Server::with_access`]. Not generic, so that its callers share this code.
+fn retry(
+    engine: &Engine,
+    operation: &mut dyn FnMut(&mut Access<'_>) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    let mut access = engine.enter(wall_clock_us() / 1000);
+    for attempt in 0..MAX_ATTEMPTS {
+        match with_steady_clock(&mut access, |access, _| operation(access)) {
+            Err(Fault::Rerun(Rerun::Cold)) => access.wait_for_missing(attempt),
+            Err(Fault::Rerun(Rerun::Contended)) => {}
+            outcome => return outcome,
+        }
+    }
+    Err(Fault::Rerun(Rerun::Busy))
 }
 
 /// Installs the catalog of a cluster node, and keeps it current on a thread that ends with the

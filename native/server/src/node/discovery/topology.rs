@@ -1,6 +1,7 @@
 //! The nodes as Cluster and Sentinel clients see them: for each group one master, and its replicas.
 
 use ferric_config::Announcement;
+use ferric_engine::sort::{sort_by, sort_by_key};
 use ferric_sharding::{Group, SlotSet};
 use sha2::{Digest, Sha256};
 
@@ -84,7 +85,7 @@ impl Topology {
         let at = nodes.iter().position(|node| Some(&node.id) == last_leader.as_ref());
         let mut master = nodes.remove(at.unwrap_or(0));
         master.is_up &= leader.is_some();
-        nodes.sort_by(|a, b| a.id.cmp(&b.id));
+        sort_by(&mut nodes, |a, b| a.id.cmp(&b.id));
         Topology { epoch, master, replicas: nodes }
     }
 
@@ -104,7 +105,7 @@ impl Topology {
         });
         let mut nodes: Vec<_> =
             nodes.filter(|(_, node)| node.announced.cluster_port != 0).collect();
-        nodes.sort_by(|a, b| (a.0, &a.1.id).cmp(&(b.0, &b.1.id)));
+        sort_by(&mut nodes, |a, b| (a.0, &a.1.id).cmp(&(b.0, &b.1.id)));
         let mut nodes = nodes.into_iter().map(|(_, node)| node);
         Some(Topology { epoch: group.epoch, master: nodes.next()?, replicas: nodes.collect() })
     }
@@ -137,7 +138,7 @@ impl Topology {
                 shards.push(Shard { slots: slots.clone(), topology });
             }
         }
-        shards.sort_by_key(|shard| shard.slots.first());
+        sort_by_key(&mut shards, |shard| shard.slots.first());
         shards
     }
 

@@ -6,6 +6,7 @@ use ferric_commands::Fault;
 use ferric_commands::slot::slot_of;
 use ferric_engine::Access;
 use ferric_engine::feed::FeedError;
+use ferric_engine::sort::sort_by_key;
 use ferric_sharding::{Record, SlotSet};
 
 use super::cursor::fault_of;
@@ -67,7 +68,7 @@ impl Coverage {
         let moves = moves.map(|handover| Turn::of(handover, record));
         let mut all: Vec<Turn> = moves.chain(splits.map(Turn::Split)).collect();
         all.retain(|turn| turn.frame() >= frame);
-        all.sort_by_key(|turn| Reverse(turn.frame()));
+        sort_by_key(&mut all, |turn| Reverse(turn.frame()));
         let (mut slots, mut turns) = (record.slots.clone(), Vec::new());
         for turn in all {
             slots = match &turn {

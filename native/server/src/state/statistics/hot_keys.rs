@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, keys_of};
+use ferric_engine::sort::sort_by_key;
 use ferric_runtime::random::HashMap;
 use ferric_runtime::sync::Mutex;
 
@@ -80,7 +81,7 @@ impl HotKeys {
         samples.fade(now_ms);
         let span_ms = now_ms.saturating_sub(samples.since_ms).max(1);
         let mut all: Vec<(&Name, &u64)> = samples.counts.iter().collect();
-        all.sort_unstable_by_key(|(_, count)| std::cmp::Reverse(*count));
+        sort_by_key(&mut all, |(_, count)| std::cmp::Reverse(*count));
         let rate = |count: u64| (count * u64::from(SAMPLE_RATIO) * 1000).div_ceil(span_ms);
         all.into_iter().take(count).map(|(name, count)| (name.clone(), rate(*count))).collect()
     }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use ferric_commands::Args;
 use ferric_commands::slot::slot_of;
 use ferric_commands::table::{CommandEntry, keys_of};
+use ferric_engine::sort::sort_by_key;
 use ferric_runtime::random::HashMap;
 use ferric_runtime::sync::{Mutex, MutexGuard};
 
@@ -110,7 +111,7 @@ impl Summary {
     /// The heaviest keys, the heaviest first.
     pub(crate) fn top(&self, count: usize) -> Vec<(&[u8], u64)> {
         let mut all: Vec<_> = self.0.iter().map(|(key, weight)| (&**key, *weight)).collect();
-        all.sort_unstable_by_key(|(key, weight)| (std::cmp::Reverse(*weight), *key));
+        sort_by_key(&mut all, |(key, weight)| (std::cmp::Reverse(*weight), *key));
         all.truncate(count);
         all
     }

@@ -29,6 +29,7 @@
 use std::sync::Arc;
 
 use ferric_engine::Malformed;
+use ferric_engine::sort::sort_by_key;
 
 use super::span::{Place, Span};
 use super::{Group, Pending};
@@ -183,7 +184,7 @@ impl Group {
     pub(super) fn resident_released(&self) -> Vec<Pending> {
         let released = self.pending.iter().filter(|it| it.is_released()).take(self.released);
         let mut released: Vec<Pending> = released.copied().collect();
-        released.sort_unstable_by_key(|it| (it.delivered_ms, it.id));
+        sort_by_key(&mut released, |it| (it.delivered_ms, it.id));
         released
     }
 

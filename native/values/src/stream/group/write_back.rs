@@ -1,5 +1,6 @@
 //! Chooses and builds the pages that take pending entries out of the root.
 
+use ferric_engine::sort::sort_by_key;
 use ferric_engine::{PageError, PageId, PageSource, WriteBack, WriteBackRequest};
 
 use super::span::{ITEM_BYTES, MAX_ITEMS, Span};
@@ -121,7 +122,7 @@ impl Group {
         if entries.is_empty() {
             return Ok(None);
         }
-        entries.sort_by_key(|entry| entry.id);
+        sort_by_key(&mut entries, |entry| entry.id);
 
         let (mut built, mut encoded) = (WriteBack::default(), Vec::new());
         for part in entries.chunks(entries.len().div_ceil(entries.len().div_ceil(capacity))) {
