@@ -19,7 +19,8 @@ defmodule Mix.Tasks.Compile.Cargo do
       `.sha256` file beside it. `scripts/package` makes both
     * `FERRIC_TOOL` - with `FERRICSTORE_LIBRARY`, a prebuilt `ferricstore-tool` in the same form.
       Only this project's own release needs it
-    * `FERRIC_PROFILE=quick` - builds a slower library in less than half the time
+    * `FERRIC_PROFILE` - `release`, the default, optimises everything. `quick` builds a slower library
+      in about half the time. `dev` optimises nothing, and is the default of this project's own tests
     * `FERRIC_PORTABLE=1` - on Linux, selects the code that other systems use
     * `FERRIC_S3=1` - adds the S3 client, which `s3://` locations need. A precompiled
       library always has it
@@ -77,7 +78,8 @@ defmodule Mix.Tasks.Compile.Cargo do
   @doc "The variables of `environment` that affect what cargo and the C compiler produce."
   @spec settings(%{String.t() => String.t()}) :: String.t()
   def settings(environment) do
-    rust = ~r/^(CARGO_(BUILD|ENCODED|TARGET|PROFILE_(RELEASE|QUICK))_|RUSTC|RUSTFLAGS$)/
+    profile = if environment["FERRIC_PROFILE"] in ~w(quick dev), do: "DEV", else: "RELEASE"
+    rust = ~r/^(CARGO_(BUILD|ENCODED|TARGET|PROFILE_#{profile})_|RUSTC|RUSTFLAGS$)/
     c = ~r/^((HOST_|TARGET_)?(CC|CFLAGS|AR)(_|$)|MACOSX_DEPLOYMENT_TARGET$|SDKROOT$)/
 
     for {name, value} <- Enum.sort(environment),
@@ -179,7 +181,8 @@ defmodule Mix.Tasks.Compile.Cargo do
 
   defp plan do
     load(Build, "cargo/build.exs")
-    Build.plan(products(), settings(System.get_env()), cross_target())
+    environment = Map.put(System.get_env(), "FERRIC_PROFILE", Build.profile())
+    Build.plan(products(), settings(environment), cross_target())
   end
 
   defp cross_target, do: Target.cross(System.get_env())

@@ -11,9 +11,9 @@ defmodule FerricStore.MixProject do
 
   # The product crates. Cargo.toml names each of them, so the package must contain them all. Cargo
   # also insists on the crates that their tests depend on.
-  @crates ~w(archive bucket cluster commands config consensus engine fields load lua net nif rdb
-             resp runtime s3 search server sharding testing/harness testing/support tools values
-             volumes)
+  @crates ~w(archive bucket cluster commands config consensus engine fields io load lua net nif rdb
+             resp runtime s3 search server sharding testing/features testing/harness
+             testing/support tools values volumes)
 
   # scripts/release adds these to the package. A checkout has none, because its sources may differ
   # from those of the precompiled libraries.
@@ -32,6 +32,11 @@ defmodule FerricStore.MixProject do
     hammer: ">= 0.0.0"
   ]
 
+  # What the server needs of those.
+  @libraries [:ranch, :cowlib, :cowboy]
+
+  @features_of_tests ~w(-p ferric-test-features -p ferric-server --features ferric-server/testing)
+
   def project do
     [
       app: :ferricstore,
@@ -46,7 +51,11 @@ defmodule FerricStore.MixProject do
       compilers: [:cargo, :ferricstore_stamp | Mix.compilers()],
       # An application that depends on FerricStore has no use for the program that looks after stores.
       cargo_packages: if(dependency?(), do: ["ferric-nif"], else: ["ferric-nif", "ferric-tools"]),
+      cargo_profile: if(Mix.env() == :test and not dependency?(), do: "dev", else: "release"),
+      # With the features of the Rust tests, an unoptimised library reuses what they have built.
+      cargo_dev_options: if(dependency?(), do: [], else: @features_of_tests),
       deps: deps(),
+      aliases: aliases(),
       # What only some applications need, and others do not have.
       xref: [
         exclude: [
@@ -79,14 +88,29 @@ defmodule FerricStore.MixProject do
   # leaves Mix with nothing to build. An application may have its own libraries, or none.
   defp deps do
     cond do
-      not dependency?() and not packaging?() ->
-        folder = System.get_env("FERRIC_DEPS", "deps")
-
-        for name <- [:ranch, :cowlib, :cowboy],
-            do: {name, path: "#{folder}/#{name}", compile: "true"}
+      checkout?() ->
+        for name <- @libraries, do: {name, path: library_path(name), compile: "true"}
 
       true ->
         Enum.flat_map(@optional, &optional/1)
+    end
+  end
+
+  defp library_path(name), do: Path.join(System.get_env("FERRIC_DEPS", "deps"), "#{name}")
+
+  # Mix fetches no dependency that is a path. Every task that compiles begins with deps.loadpaths.
+  defp aliases do
+    for task <- ~w(deps.get deps.compile deps.loadpaths),
+        checkout?(),
+        do: {String.to_atom(task), [&install_libraries/1, task]}
+  end
+
+  defp install_libraries(_arguments) do
+    unless Enum.all?(@libraries, &File.exists?("#{library_path(&1)}/ebin/#{&1}.app")) do
+      script = Path.join(__DIR__, "scripts/lib/libraries")
+      {_output, status} = System.cmd(script, [], into: IO.stream())
+      status == 0 || Mix.raise("Cowboy could not be installed. To try again, run `mix deps.get`")
+      Mix.Project.clear_deps_cache()
     end
   end
 
@@ -111,6 +135,8 @@ defmodule FerricStore.MixProject do
       if key == :path, do: {key, Path.expand(value, root)}, else: {key, value}
     end
   end
+
+  defp checkout?, do: not dependency?() and not packaging?()
 
   # Then the project around it is being looked at.
   defp dependency?, do: Mix.Project.get() not in [nil, __MODULE__]

@@ -41,13 +41,14 @@ defmodule Mix.Tasks.Compile.Cargo.Build do
 
   def current?(plan, stamp, force?), do: stamp == stamp(plan) and not force?
 
-  # Cargo reads the files of every folder above the workspace, and those in its home.
+  # Cargo reads the files of every folder above the workspace, and those in its home. It is given
+  # quick.toml as an option.
   defp configuration do
     home = System.get_env("CARGO_HOME") || Path.join(System.user_home() || "/", ".cargo")
     above = @root |> Path.split() |> Enum.scan(&Path.join(&2, &1))
 
     for folder <- [home | Enum.map(above, &Path.join(&1, ".cargo"))],
-        name <- ~w(config config.toml),
+        name <- ~w(config config.toml quick.toml),
         {:ok, text} <- [File.read(Path.join(folder, name))],
         do: text
   end
@@ -69,6 +70,7 @@ defmodule Mix.Tasks.Compile.Cargo.Build do
   @spec run(t()) :: {:ok, [{String.t(), Path.t()}]} | {:error, String.t()}
   def run(%{sources: sources, products: products, cross: cross, toolchain: toolchain}) do
     with {:ok, features} <- features(),
+         {:ok, profile} <- profile_options(profile()),
          :ok <- check_supported(cross),
          {:ok, cargo} <- find_cargo(toolchain),
          {:ok, cross_options} <- cross_options(cross),
@@ -78,9 +80,9 @@ defmodule Mix.Tasks.Compile.Cargo.Build do
       {workspace, locked} = workspace(sources, writable?)
 
       arguments =
-        ~w(build --message-format json-render-diagnostics --profile #{profile()}) ++
+        ~w(build --message-format json-render-diagnostics) ++
           ["--manifest-path", Path.join(workspace, "Cargo.toml"), "--target-dir", target] ++
-          locked ++ cross_options ++ features ++ Enum.flat_map(Map.keys(products), &["-p", &1])
+          profile ++ locked ++ cross_options ++ features ++ Enum.flat_map(Map.keys(products), &["-p", &1])
 
       # Cargo and rustup find their configuration from the working directory.
       build = fn -> Command.run(cargo, arguments, @root, cross) end
@@ -205,6 +207,19 @@ defmodule Mix.Tasks.Compile.Cargo.Build do
     end)
   end
 
-  defp profile, do: if(System.get_env("FERRIC_PROFILE") == "quick", do: "quick", else: "release")
+  @doc "The value of `FERRIC_PROFILE`, or else the project's default."
+  @spec profile() :: String.t()
+  def profile do
+    with "" <- System.get_env("FERRIC_PROFILE", ""),
+         do: Mix.Project.config()[:cargo_profile] || "release"
+  end
+
+  defp profile_options("release"), do: {:ok, ["--release"]}
+  defp profile_options("quick"), do: {:ok, ["--config", Path.join(@root, ".cargo/quick.toml")]}
+  defp profile_options("dev"), do: {:ok, Mix.Project.config()[:cargo_dev_options] || []}
+
+  defp profile_options(other),
+    do: {:error, "FERRIC_PROFILE must be release, quick or dev, not #{inspect(other)}"}
+
   defp digest(term), do: :erlang.md5(:erlang.term_to_binary(term))
 end

@@ -33,13 +33,10 @@ fi
 RELEASE="${HARNESS_SERVER:-$ROOT/_build/prod/rel/ferricstore}"
 RELEASE="${RELEASE%/bin/ferricstore}"
 
-# build_quickly: for what is built to be tried or tested, by the profile `quick` of Cargo.toml. It takes less than half of the time that
+# build_quickly: for what is built to be tried or tested, by .cargo/quick.toml. It takes about half of the time that
 # a release takes, and needs more processor time for a command, most of all in pipelines. What the caller has chosen stays.
 build_quickly() {
-  if [ -z "${FERRIC_PROFILE:-}${CARGO_PROFILE_RELEASE_LTO:-}" ]; then
-    # Zstandard would compile each of its loops several times, for each parameter and for newer processors.
-    export FERRIC_PROFILE=quick CFLAGS="${CFLAGS:+$CFLAGS }-DZSTD_NO_INLINE -DDYNAMIC_BMI2=0"
-  fi
+  if [ -z "${FERRIC_PROFILE:-}${CARGO_PROFILE_RELEASE_LTO:-}" ]; then export FERRIC_PROFILE=quick; fi
 }
 
 # build_release: that of the checkout. Even a Mix that finds nothing to do takes seconds, so a quick
@@ -63,7 +60,7 @@ release_inputs() {
   find mix.exs cargo_compiler.exs compilers Cargo.toml Cargo.lock .cargo lib config rel native dashboard/src \
     "${FERRIC_DEPS:-deps}/" -name target -prune -o -type f -exec "$1" {} + | sort
   local variables='FERRIC_(PROFILE|PORTABLE|S3)=|FERRICSTORE_LIBRARY=|CFLAGS=|RUSTFLAGS='
-  env | sed -En "/^($variables|CARGO_(BUILD|PROFILE_QUICK)_)/p" | sort
+  env | sed -En "/^($variables|CARGO_(BUILD|PROFILE_DEV)_)/p" | sort
   cat "$(command -v erl)" "$(command -v elixir)"
   rustc --version 2>&1 || true
 }

@@ -70,6 +70,20 @@ defmodule Mix.Tasks.Compile.CargoTest do
     assert {"FERRIC_PORTABLE must be 1 or 0" <> _, 1} = mix(app, FERRIC_PORTABLE: "yes")
   end
 
+  test "the quick and the dev build share a folder, but not their library", %{app: app} do
+    write(app, ".cargo/quick.toml", "[profile.dev]\ndebug-assertions = false\n")
+
+    write(app, "native/lib.rs", """
+    #[no_mangle]
+    pub static MARK: &str = if cfg!(debug_assertions) { "<<dev>>" } else { "<<quick>>" };
+    """)
+
+    for profile <- ~w(quick dev quick),
+        do: assert(compile(app, FERRIC_PROFILE: profile) == profile)
+
+    assert {"FERRIC_PROFILE must be release, quick" <> _, 1} = mix(app, FERRIC_PROFILE: "fast")
+  end
+
   test "a prebuilt library does not outlast its variable", %{top: top, app: app} do
     library = write(top, "prebuilt.so", "<<prebuilt>>")
     digest = Base.encode16(:crypto.hash(:sha256, "<<prebuilt>>"), case: :lower)

@@ -11,7 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ferric_engine::io::{File, Io, OpenMode};
+use ferric_io::{File, Io, OpenMode};
 use thiserror::Error;
 
 use crate::frame::{FrameId, Members};

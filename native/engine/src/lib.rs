@@ -25,8 +25,6 @@ pub mod tools;
 
 pub use base::account;
 pub use base::clock::{Clock, ManualClock, SystemClock};
-pub use base::io;
-pub use base::platform::trim_memory;
 pub use base::prefetch::{prefetch, prefetch_all};
 pub use base::sort;
 pub use base::tuning::Tuning;
@@ -36,6 +34,8 @@ pub use engine::capacity::{Capacity, Fit};
 pub use features::backup::{Attachment, BackupDone, BackupSummary, Companion};
 pub use features::cloud::{CloudOptions, CloudTier, Lease, OWNERSHIP_FILES};
 pub use features::{feed, history, replica};
+pub use ferric_io as io;
+pub use ferric_io::platform::trim_memory;
 pub use format::error::Corruption;
 pub use format::error::{CloseError, Contended, Failure, OpenError, ReadError, WriteError};
 pub use format::meta::Change;

@@ -1,5 +1,5 @@
 use super::*;
-use ferric_engine::io::sim::{Fault, SimIo};
+use ferric_io::sim::{Fault, SimIo};
 
 fn dir() -> &'static Path {
     Path::new("/node")

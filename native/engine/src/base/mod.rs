@@ -1,12 +1,10 @@
-//! Layer 1: files, the operating system, clocks and memory primitives. Nothing here knows a store.
+//! Layer 1: clocks, threads and memory primitives. Nothing here knows a store.
 
 pub mod account;
 pub(crate) mod clock;
 pub(crate) mod crc;
 pub(crate) mod deferred_free;
-pub mod io;
 pub(crate) mod log_once;
-pub(crate) mod platform;
 pub(crate) mod prefetch;
 pub(crate) mod probe;
 pub mod sort;

@@ -3,9 +3,8 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use ferric_io::platform::{Os, Platform};
 use memmap2::MmapMut;
-
-use crate::base::platform::{Os, Platform};
 
 /// Shorter buffers are on the heap.
 const MIN_MAPPED: usize = 1 << 20;

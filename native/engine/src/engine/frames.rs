@@ -4,8 +4,8 @@ use std::io::{Error, ErrorKind, Result as IoResult};
 use std::ops::Range;
 
 use crossbeam_epoch as epoch;
+use ferric_io::is_loss;
 
-use crate::base::io::is_loss;
 use crate::engine::Engine;
 use crate::format::error::Corruption;
 use crate::format::record::frame;

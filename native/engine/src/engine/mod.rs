@@ -12,11 +12,11 @@ pub(crate) mod timeline;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use ferric_io::LockGuard;
 use ferric_runtime::sync::Mutex;
 
 use crate::Lsn;
 use crate::base::account::{Account, Purpose};
-use crate::base::io::LockGuard;
 use crate::base::thread_pool::ThreadPool;
 use crate::format::error::{CloseError, OpenError, ReadError};
 use crate::format::record::manifest::Identity;

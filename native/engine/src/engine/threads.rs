@@ -3,10 +3,9 @@
 use std::io;
 use std::sync::{Arc, Weak};
 
+use ferric_io::LockGuard;
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::thread::{Builder, JoinHandle};
-
-use crate::base::io::LockGuard;
 
 /// Stack of the engine's own threads.
 const STACK_BYTES: usize = 2 << 20;

@@ -5,10 +5,10 @@
 
 use std::io::{Error, ErrorKind, Result};
 
+use ferric_io::{OpenMode, is_full};
 use ferric_runtime::random::random_u64;
 use ferric_runtime::sync::{Mutex, MutexGuard};
 
-use crate::base::io::{OpenMode, is_full};
 use crate::engine::Engine;
 use crate::format::record::{u32_at, u64_at};
 use crate::format::timeline::{LogPosition, Timeline};
@@ -76,7 +76,7 @@ impl TimelineFile {
         let file = files.open(&files.dir.join(TIMELINE_FILE), OpenMode::Read);
         match file.and_then(|file| file.read_exact_at(&mut bytes, 0)) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(error) if crate::base::io::is_loss(&error) => return Ok(None),
+            Err(error) if ferric_io::is_loss(&error) => return Ok(None),
             read => read?,
         }
         if crc32c::crc32c(&bytes[4..]) != u32_at(&bytes, 0) || u64_at(&bytes, 8) != files.log_id {

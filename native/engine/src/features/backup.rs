@@ -19,11 +19,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ::log::Level;
+use ferric_io::{File, Io, LockGuard, OpenMode};
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::time;
 
 use crate::Lsn;
-use crate::base::io::{File, Io, LockGuard, OpenMode};
 use crate::engine::Engine;
 use crate::format::error::Corruption;
 use crate::format::names::{CHECKPOINT_PREFIX, LIST, MANIFEST_FILE, NEW_MANIFEST_FILE};

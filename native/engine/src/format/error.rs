@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::base::io::is_unreadable;
+use ferric_io::is_unreadable;
 
 /// Why a store could not be opened.
 #[derive(Debug, thiserror::Error)]

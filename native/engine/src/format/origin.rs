@@ -13,7 +13,8 @@ use std::io::{Error, ErrorKind, Result};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::base::io::{FileIdentity, Io, OpenMode, Stamp, is_gvisor, is_loss};
+use ferric_io::{FileIdentity, Io, OpenMode, Stamp, is_gvisor, is_loss};
+
 use crate::format::record::u64_at;
 
 /// The archive's marker in a data directory.
@@ -180,8 +181,9 @@ fn is_copied(recorded: Stamp, found: Option<Stamp>, has_other_inode: bool) -> bo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::io::sim::SimIo;
-    use crate::base::io::{PosixIo, TempDir};
+    use ferric_io::PosixIo;
+    use ferric_io::sim::SimIo;
+    use ferric_test_support::TempDir;
 
     fn marked(values: &[u64], is_copy: bool) -> Option<Marked> {
         Some(Marked { values: values.to_vec(), is_copy })

@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
+use ferric_io::File;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::base::io::File;
 use crate::format::address::ALIGN;
 use crate::format::record::compressed::decompress;
 use crate::format::record::delta::{Base, DeltaHead};

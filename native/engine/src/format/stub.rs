@@ -5,7 +5,8 @@ use std::io::{ErrorKind, Result};
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::base::io::{File, Io, OpenMode, write_in_chunks};
+use ferric_io::{File, Io, OpenMode, write_in_chunks};
+
 use crate::format::address::{MERGED, Region};
 use crate::format::record::frame::BLOCK;
 use crate::format::record::hint::{HintHeader, HintWriter, each_record};

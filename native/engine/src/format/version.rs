@@ -8,7 +8,8 @@ use std::io::{ErrorKind, Result};
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::base::io::{File, Io, OpenMode};
+use ferric_io::{File, Io, OpenMode};
+
 use crate::base::probe::broken;
 use crate::format::names::{MANIFEST_FILE, NEW_MANIFEST_FILE};
 use crate::format::record::manifest::Manifest;

@@ -3,7 +3,7 @@
 use std::io::{Error, ErrorKind};
 use std::ops::Range;
 
-use crate::base::io::File;
+use ferric_io::File;
 
 /// Bytes per read, and the smaller size used after a failed read so that one bad sector does not
 /// hide its neighbors.
@@ -129,8 +129,8 @@ impl<'f> Window<'f> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::io::sim::{Fault, SimIo};
-    use crate::base::io::{Io, OpenMode};
+    use ferric_io::sim::{Fault, SimIo};
+    use ferric_io::{Io, OpenMode};
     use std::path::Path;
 
     #[test]

@@ -8,11 +8,11 @@ use std::io::Result;
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 
+use ferric_io::{Descriptors, File, Mapping};
 use ferric_runtime::thread;
 
 use super::Log;
 use super::remote_file::RemoteFile;
-use crate::base::io::{Descriptors, File, Mapping};
 use crate::format::record::frame::BLOCK;
 
 /// The most that common volumes count as one operation. It takes 2 ms of their bandwidth.

@@ -3,10 +3,10 @@
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 
+use ferric_io::platform::{Os, Platform};
 use memmap2::{MmapOptions, MmapRaw};
 
 use super::recycling::BufferPool;
-use crate::base::platform::{Os, Platform};
 
 /// Page-aligned memory outside the allocator, written through raw pointers. Zeroed, unless it comes
 /// from a [`BufferPool`].

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use ferric_io::{File, Submission, is_full, lacks_descriptors};
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::{thread, time};
 
@@ -17,7 +18,6 @@ use super::wakeup::SyncDelay;
 use super::writer::{Mode, Run, Writer};
 use super::{Files, Log, Mark, Memory};
 use crate::base::clock::Clock;
-use crate::base::io::{File, Submission, is_full, lacks_descriptors};
 use crate::base::probe::broken;
 use crate::format::error::{Failure, WriteError};
 use crate::format::record::frame::{self, BLOCK, Frame, Term};

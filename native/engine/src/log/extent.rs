@@ -8,8 +8,9 @@
 use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 
+use ferric_io::{File, Io, OpenMode, is_full, lacks_descriptors};
+
 use crate::Lsn;
-use crate::base::io::{File, Io, OpenMode, is_full, lacks_descriptors};
 use crate::format::address::MERGED;
 use crate::format::error::OpenError;
 use crate::format::names::{CHECKPOINT_PREFIX, LIST, MANIFEST_FILE, MERGED_PREFIX, PREFIX};

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use ferric_io::{File, Io, OpenFiles, OpenMode, is_full};
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::{thread, time};
 
 use crate::Lsn;
-use crate::base::io::{File, Io, OpenFiles, OpenMode, is_full};
 use crate::base::probe::broken;
 use crate::base::tuning::Tuning;
 use crate::format::address::{MERGED, Region, position, region};
@@ -403,7 +403,7 @@ pub(crate) fn read_list(files: &Files) -> Result<Option<SegmentsFile>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::io::sim::SimIo;
+    use ferric_io::sim::SimIo;
 
     #[test]
     fn a_new_segment_leaves_the_free_space_to_a_round_that_needs_it() {

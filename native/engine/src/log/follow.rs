@@ -2,11 +2,12 @@
 
 use std::sync::atomic::Ordering;
 
+use ferric_io::{Submission, is_full, lacks_descriptors};
+
 use super::committer::{Committer, Durable, FrameKind};
 use super::tail::SealedFrame;
 use super::writer::{Mode, Run};
 use super::{Buffer, Log, Mark, Memory, Tier, numbering};
-use crate::base::io::{Submission, is_full, lacks_descriptors};
 use crate::format::error::ReceiveError;
 use crate::format::record::frame::{self, BLOCK, Frame};
 use crate::log::replication::FrameInfo;

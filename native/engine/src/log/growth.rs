@@ -6,8 +6,9 @@
 use std::io::Result;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use ferric_io::{File, is_full};
+
 use super::Files;
-use crate::base::io::{File, is_full};
 
 /// After the disk had no space for a longer file, this much is logged before the next attempt.
 const RETRY_BYTES: u64 = 256 << 10;

@@ -9,9 +9,10 @@
 
 use std::io::Result;
 
+use ferric_io::{Submission, is_full, lacks_descriptors};
+
 use super::tail::SealedFrame;
 use super::{Committer, Log, Tail};
-use crate::base::io::{Submission, is_full, lacks_descriptors};
 use crate::base::probe::{broken, mark};
 use crate::format::record::frame::BLOCK;
 

@@ -6,11 +6,12 @@
 
 use std::io::{Error, Result};
 
+use ferric_io::{Submission, is_full, lacks_descriptors};
+
 use super::committer::{Committer, Durable, FrameKind};
 use super::settings::Durability;
 use super::tail::SealedFrame;
 use super::writer::{Mode, Run};
-use crate::base::io::{Submission, is_full, lacks_descriptors};
 use crate::base::probe::{broken, mark};
 use crate::format::record::frame;
 

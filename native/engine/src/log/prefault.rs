@@ -105,8 +105,8 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::base::io::sim::SimIo;
     use crate::{Durability, Engine, Meta, Options};
+    use ferric_io::sim::SimIo;
 
     #[test]
     fn pages_are_allocated_ahead_of_short_writes_and_freed_when_they_end() {

@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use ferric_io::{File, read_only_file};
 use ferric_runtime::random::random_u64;
 use ferric_runtime::time;
 
-use crate::base::io::{File, read_only_file};
 use crate::format::record::frame::BLOCK;
 use crate::format::record::hint::{Hint, HintBlocks};
 use crate::format::record::segment_header::SegmentHeader;
@@ -212,7 +212,7 @@ impl RemoteFile {
         let StubHeader { segment, object_len, hint_len, raw_bytes, was_hinted, .. } = self.header;
         let mut bytes = vec![0; self.header.stub_len() as usize];
         match self.stub.read_uncached(&mut bytes, 0) {
-            Err(error) if crate::base::io::is_loss(&error) => return Ok(None),
+            Err(error) if ferric_io::is_loss(&error) => return Ok(None),
             read => read?,
         }
         let kept = bytes.split_off((HEADER_LEN + hint_len) as usize);
@@ -253,7 +253,7 @@ impl RemoteFile {
         let (len, mut bytes) = (self.object_len(), Vec::new());
         for start in (0..len).step_by(REMAINS_BYTES as usize) {
             match self.download(start..len.min(start + REMAINS_BYTES), time::now(), &|| false) {
-                Err(error) if crate::base::io::is_loss(&error) => break,
+                Err(error) if ferric_io::is_loss(&error) => break,
                 chunk => bytes.extend(chunk?),
             }
         }

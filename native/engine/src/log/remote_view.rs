@@ -6,12 +6,12 @@ use std::io::{Error, ErrorKind, Result};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+use ferric_io::{
+    BatchReader, File, Io, LockGuard, OpenMode, Unreadable, Volume, is_loss, read_only_file,
+};
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::time;
 
-use crate::base::io::{
-    BatchReader, File, Io, LockGuard, OpenMode, Unreadable, Volume, is_loss, read_only_file,
-};
 use crate::format::names::MERGED_PREFIX;
 use crate::format::stub::{HEADER_LEN, ObjectName, is_stub};
 use crate::log::remote_file::{RemoteFile, RemoteObject, RemoteStorage};

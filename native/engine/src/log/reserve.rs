@@ -7,8 +7,9 @@ use std::io::Result;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
+use ferric_io::OpenMode;
+
 use super::Files;
-use crate::base::io::OpenMode;
 
 pub(crate) const RESERVE_PREFIX: &str = "reserve-";
 /// A small file that is given up only after a flush. Releasing segments takes a new list of them,

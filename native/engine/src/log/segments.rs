@@ -12,11 +12,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicPtr, Ordering};
 
 use crossbeam_epoch::{self as epoch, Atomic, Guard, Owned};
+use ferric_io::{File, Mapping};
 use ferric_runtime::sync::Mutex;
 
 use super::buffer::{Buffer, page_size};
 use crate::base::deferred_free::DeferredFree;
-use crate::base::io::{File, Mapping};
 use crate::format::address::{Region, position, region};
 use crate::format::record::summary::Summary;
 use crate::format::record::{HEADER, Header};

@@ -9,12 +9,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ferric_io::{File, QueuedWrite, Submission, WriteQueue, is_full};
 use ferric_runtime::time;
 use memmap2::MmapMut;
 
 use super::zeros::Zeros;
 use super::{Files, Log, Memory};
-use crate::base::io::{File, QueuedWrite, Submission, WriteQueue, is_full};
 use crate::base::probe::{broken, mark};
 use crate::format::record::frame::Frame;
 

@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
+use ferric_io::File;
 use ferric_runtime::random::HashSet;
 use ferric_runtime::sync::Mutex;
 
-use crate::base::io::File;
 use crate::log::Files;
 use crate::log::remote_view::whole_file;
 use crate::store::core::Core;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use ferric_io::Io;
 use ferric_runtime::thread;
 
 use crate::base::account::FreeMemory;
 use crate::base::clock::{Clock, SystemClock};
-use crate::base::io::Io;
 use crate::base::tuning::Tuning;
 use crate::format::error::OpenError;
 use crate::format::record::compressed::Compression;

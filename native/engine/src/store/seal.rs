@@ -1,8 +1,8 @@
 //! Sealing a segment that takes no more frames: computing its summary and writing its hint block.
 
 use crossbeam_epoch as epoch;
+use ferric_io::{File, Mapping, is_full, write_in_chunks};
 
-use crate::base::io::{File, Mapping, is_full, write_in_chunks};
 use crate::format::record::frame::BLOCK;
 use crate::format::record::hint::{Frames, Hint, HintWriter, each_record};
 use crate::format::record::segment_header::SegmentHeader;

@@ -3,11 +3,11 @@
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use ferric_io::{Io, OpenMode};
 use ferric_runtime::random::HashSet;
 
 use super::layout::Layout;
 use super::report::{CheckReport, Impact};
-use crate::base::io::{Io, OpenMode};
 use crate::base::sort::sort_by_key;
 use crate::format::address::disk_record;
 use crate::format::names::CHECKPOINT_PREFIX;

@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+use ferric_io::Io;
 use ferric_runtime::random::{HashMap, HashSet, random_u64};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -14,7 +15,6 @@ use super::checkpoint::verify_all;
 use super::layout::{Layout, MIN_RECORD_BYTES, SegmentFile};
 use super::progress::Meter;
 use super::report::{CheckReport, Impact};
-use crate::base::io::Io;
 use crate::base::probe::broken;
 use crate::format::error::OpenError;
 use crate::format::meta::End;

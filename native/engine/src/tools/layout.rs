@@ -5,8 +5,9 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ferric_io::{File, Io, LOCK_FILE, OpenFiles, OpenMode};
+
 use super::report::{CheckReport, Impact};
-use crate::base::io::{File, Io, LOCK_FILE, OpenFiles, OpenMode};
 use crate::base::sort::sort_by_key;
 use crate::features::cloud::OWNERSHIP_FILES;
 use crate::format::address::{MERGED, Region};

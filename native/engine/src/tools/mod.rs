@@ -23,8 +23,9 @@ mod target;
 use std::path::Path;
 use std::sync::Arc;
 
+use ferric_io::{Io, LOCK_FILE, LockGuard};
+
 use crate::base::clock::{Clock, SystemClock};
-use crate::base::io::{Io, LOCK_FILE, LockGuard};
 use crate::features::cloud::CloudTier;
 use crate::format::error::OpenError;
 use crate::keyspace::object::{Codec, NoObjects};

@@ -6,8 +6,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use ferric_io::Io;
+
 use super::report::{CheckReport, Impact};
-use crate::base::io::Io;
 use crate::base::probe::broken;
 use crate::base::sort::sort_by;
 use crate::format::error::{Corruption, OpenError};

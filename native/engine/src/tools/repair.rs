@@ -7,9 +7,10 @@
 use std::io::{ErrorKind, Result};
 use std::sync::Arc;
 
+use ferric_io::{Descriptors, File, Mapping};
+
 use super::layout::Layout;
 use super::lost::LostRecord;
-use crate::base::io::{Descriptors, File, Mapping};
 use crate::format::record::{HEADER, checksum, u32_at};
 
 /// At this length, one in 500 records with wider damage would be corrected wrongly.

@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::base::io::{Io, LOCK_FILE, OpenMode};
+use ferric_io::{Io, LOCK_FILE, OpenMode};
+
 use crate::format::error::OpenError;
 use crate::format::names::MANIFEST_FILE;
 

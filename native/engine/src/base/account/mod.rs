@@ -12,7 +12,8 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
-use crate::base::platform::trim_memory;
+use ferric_io::platform::trim_memory;
+
 pub use gauge::FreeMemory;
 use gauge::{Gauge, MIN_FREE_BYTES, SHARED_FREE_BYTES};
 pub use work::{Refusable, Shortage, Work, grant, may_store, note_value, with_refusals};

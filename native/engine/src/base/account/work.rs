@@ -13,10 +13,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use ferric_io::platform::trim_memory;
 use ferric_runtime::thread;
 
 use super::{Account, Purpose, SMALL_WORK_BYTES};
-use crate::base::platform::trim_memory;
 
 /// Charges are multiples of this, so that most calls leave the shared account alone.
 const STEP_BYTES: u64 = 256 << 10;

@@ -5,10 +5,10 @@
 use std::io::Result;
 use std::sync::Arc;
 
+use ferric_io::File;
 use ferric_runtime::random::HashMap;
 use ferric_runtime::sync::Mutex;
 
-use crate::base::io::File;
 use crate::format::names::NEW_CACHE;
 use crate::format::stub::create_afresh;
 use crate::log::Files;

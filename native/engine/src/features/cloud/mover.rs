@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ferric_bucket::Error as BucketError;
+use ferric_io::{File, is_loss, write_in_chunks};
 use ferric_runtime::random::HashMap;
 use ferric_runtime::thread::{Builder, scope};
 use ferric_runtime::{Backoff, time};
@@ -16,7 +17,6 @@ use super::leases::Lease;
 use super::object::lease_of;
 use super::placement::{Candidate, Placement};
 use super::tier::Failure;
-use crate::base::io::{File, is_loss, write_in_chunks};
 use crate::format::names::NEW_STUB;
 use crate::format::record::frame::BLOCK;
 use crate::format::stub::{Contents, create_afresh};

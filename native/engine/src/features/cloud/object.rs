@@ -8,12 +8,12 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use ferric_bucket::Error as BucketError;
+use ferric_io::Unreadable;
 use ferric_runtime::time;
 
 use super::leases::Lease;
 use super::owner::epoch_name;
 use super::tier::{CloudTier, Failure};
-use crate::base::io::Unreadable;
 use crate::format::stub::{ObjectName, prefix};
 use crate::log::remote_file::{
     RemoteFile, RemoteObject, RemoteStorage, is_unavailable, unavailable,

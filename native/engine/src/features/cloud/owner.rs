@@ -16,12 +16,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ::log::Level;
+use ferric_io::OpenMode;
 use ferric_runtime::random::random_u64;
 
 use super::client::Session;
 use super::former_prefixes::FormerPrefixes;
 use super::tier::{CloudTier, Failure};
-use crate::base::io::OpenMode;
 use crate::format::origin::{ARCHIVE_MARKER, STAMP_FILE, TIER_MARKER};
 use crate::format::record::u64_at;
 use crate::format::stub::{ObjectName, RANDOM_BITS, prefix};

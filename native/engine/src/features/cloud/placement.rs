@@ -11,8 +11,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ferric_io::File;
+
 use super::Cloud;
-use crate::base::io::File;
 use crate::base::sort::sort_by_key;
 use crate::format::address::is_in_log;
 use crate::log::remote_file::{RemoteFile, stored_len};

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use ::log::Level;
 use ferric_bucket::{Bucket, Error as BucketError};
+use ferric_io::{File, Io, Mapping, OpenMode};
 use ferric_runtime::sync::Mutex;
 
 use super::client::{Client, Session};
@@ -18,7 +19,6 @@ use super::former_prefixes::FormerPrefixes;
 use super::leases::{Lease, Leases};
 use super::owner::Owner;
 use super::stats::Counters;
-use crate::base::io::{File, Io, Mapping, OpenMode};
 use crate::base::log_once::LogOnce;
 use crate::format::names::{MANIFEST_FILE, MERGED_PREFIX, NEW_STUB};
 use crate::format::origin::TAKE_OVER_COMMAND;

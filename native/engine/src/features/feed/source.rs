@@ -1,10 +1,10 @@
 //! Where a reader gets frames: from the log in memory or on disk, or from an archive.
 
 use crossbeam_epoch as epoch;
+use ferric_io::is_loss;
 
 use super::{FeedError, Position};
 use crate::Lsn;
-use crate::base::io::is_loss;
 use crate::format::address::is_in_log;
 use crate::format::record::frame::{BLOCK, Frame, HEADER};
 use crate::log::{Mark, Memory, SegmentState};

@@ -7,9 +7,10 @@ use std::io::{Error, ErrorKind, Result};
 use std::path::Path;
 use std::sync::Arc;
 
+use ferric_io::{File, Io, OpenMode};
+
 use super::LogFrame;
 use crate::Lsn;
-use crate::base::io::{File, Io, OpenMode};
 use crate::format::names::MANIFEST_FILE;
 use crate::format::record::frame::{self, BLOCK};
 use crate::format::record::manifest::{LEN as MANIFEST_LEN, Manifest};

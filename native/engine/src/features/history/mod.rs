@@ -15,7 +15,8 @@ mod snapshot;
 
 use std::path::Path;
 
-use crate::base::io::{Io, OpenMode};
+use ferric_io::{Io, OpenMode};
+
 pub use crate::engine::timeline::{Lineage, TIMELINE_FILE, Upload};
 use crate::format::error::OpenError;
 pub use crate::format::spaces::Flush;

@@ -2,8 +2,9 @@
 
 use std::io::ErrorKind;
 
+use ferric_io::is_loss;
+
 use crate::Lsn;
-use crate::base::io::is_loss;
 use crate::engine::Engine;
 use crate::format::address::is_in_log;
 use crate::format::record::frame::{BLOCK, Frame, HEADER};

@@ -9,8 +9,9 @@ use std::io::{Error, ErrorKind, Result};
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
+use ferric_io::{File, OpenMode, is_loss};
+
 use crate::Lsn;
-use crate::base::io::{File, OpenMode, is_loss};
 use crate::engine::Engine;
 use crate::format::address::is_in_log;
 use crate::format::names::LIST;

@@ -8,9 +8,10 @@ mod blocks;
 
 use std::sync::Arc;
 
+use ferric_io::File;
+
 use super::frame::BLOCK;
 use super::{Header, Kind, MAX_KEY, MAX_VALUE, View, frame, u32_at, u64_at};
-use crate::base::io::File;
 use crate::format::record::summary::Summary;
 pub(crate) use blocks::HintBlocks;
 
@@ -342,8 +343,8 @@ pub(crate) fn each_record<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::io::sim::SimIo;
-    use crate::base::io::{Io, OpenMode};
+    use ferric_io::sim::SimIo;
+    use ferric_io::{Io, OpenMode};
     use proptest::prelude::*;
     use std::path::Path;
 

@@ -3,8 +3,9 @@
 use std::io::{Error, ErrorKind};
 use std::sync::Arc;
 
+use ferric_io::File;
+
 use super::{ColdRef, Destination, Extent, ReadHandler};
-use crate::base::io::File;
 
 /// Records at most this many bytes apart are read together: reading the gap costs the device less
 /// than a second read.

@@ -11,9 +11,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use ferric_io::{BatchReader, Waker};
 use ferric_runtime::sync::Mutex;
 
-use crate::base::io::{BatchReader, Waker};
 use crate::log::FileLocation;
 
 mod batch;
@@ -77,7 +77,7 @@ pub(crate) struct Extent {
     pub place: FileLocation,
     /// Upper bound of its length in bytes.
     pub len: u32,
-    /// See [`crate::base::io::Read::cached`].
+    /// See [`ferric_io::Read::cached`].
     pub cached: bool,
 }
 

@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
+use ferric_io::sim::{Fault, SimIo};
+use ferric_io::{Backend, File, Io, OpenMode, PosixIo, open_backend};
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::sync::{Mutex, RwLock};
 use ferric_runtime::thread;
 use ferric_test_support::{Receive, TIMEOUT, wait_until};
 
 use super::{ColdRef, Fetcher, FileLocation, ReadHandler};
-use crate::base::io::sim::{Fault, SimIo};
-use crate::base::io::{Backend, File, Io, OpenMode, PosixIo, open_backend};
 
 /// Record length in bytes. A record's address is its file offset, and is stored in its first bytes.
 const RECORD: u64 = 256;
@@ -147,10 +147,10 @@ fn on_sim(threads: usize) -> Setup {
 /// Runs `test` on each kind of reader.
 fn on_each(test: impl Fn(Setup)) {
     test(on_sim(2));
-    let dir = crate::base::io::TempDir::new();
+    let dir = ferric_test_support::TempDir::new();
     test(Setup::new(&PosixIo, dir.path(), 2));
     match open_backend(Backend::Uring) {
-        Ok(uring) => test(Setup::new(&*uring, crate::base::io::TempDir::new().path(), 2)),
+        Ok(uring) => test(Setup::new(&*uring, ferric_test_support::TempDir::new().path(), 2)),
         Err(e) => ferric_test_support::skip("io-uring", e),
     }
 }

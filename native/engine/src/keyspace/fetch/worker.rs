@@ -4,11 +4,11 @@ use std::io::{Error, Result};
 use std::mem;
 use std::sync::Arc;
 
+use ferric_io::{BatchReader, Read, Waker, lacks_descriptors};
 use ferric_runtime::random::HashMap;
 
 use super::batch::{Job, coalesce};
 use super::{ColdRef, Fetcher, Flight, ReadHandler, State, count};
-use crate::base::io::{BatchReader, Read, Waker, lacks_descriptors};
 
 /// The state of one fetch thread. Dropping it, even during a panic, ends every request that it had
 /// taken, so that no caller waits forever.

@@ -6,7 +6,8 @@
 use std::io::Result as IoResult;
 use std::sync::Arc;
 
-use crate::base::io::{File, SYNC_CHUNK_BYTES};
+use ferric_io::{File, SYNC_CHUNK_BYTES};
+
 use crate::format::record::frame::Term;
 use crate::format::record::{u32_at, u64_at};
 use crate::format::spaces::SpaceTable;
@@ -332,8 +333,8 @@ impl<'f> SectionReader<'f> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::io::sim::SimIo;
-    use crate::base::io::{Io, OpenMode};
+    use ferric_io::sim::SimIo;
+    use ferric_io::{Io, OpenMode};
     use proptest::prelude::*;
     use std::path::Path;
 

@@ -14,8 +14,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crossbeam_epoch as epoch;
+use ferric_io::OpenMode;
 
-use crate::base::io::OpenMode;
 use crate::base::probe::broken;
 use crate::format::address::{Region, position, region};
 use crate::format::record::segments_file::{ListedSegment, SegmentsFile};
@@ -115,7 +115,7 @@ impl Checkpointer {
         })
     }
 
-    /// See [`crate::base::io::Io::reclaim_removed`].
+    /// See [`ferric_io::Io::reclaim_removed`].
     pub(crate) fn reclaim_removed(&self) {
         // If this fails, the space is still freed, only later.
         drop(self.files.io.reclaim_removed(&self.files.dir));

@@ -6,11 +6,12 @@
 
 use std::sync::Arc;
 
+use ferric_io::File;
+
 use super::decision::RecordFilter;
 use super::reader::ReadFailure;
 use super::scanned_record::{Decision, Found};
 use super::statistics::SegmentInfo;
-use crate::base::io::File;
 use crate::format::record::hint::{Cursor, Hint, HintHeader, LEN};
 use crate::format::record::{Header, Kind, View};
 use crate::log::FileLocation;

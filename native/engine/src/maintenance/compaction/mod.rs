@@ -33,6 +33,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use ferric_io::lacks_descriptors;
 use ferric_runtime::random::{HashMap, HashSet};
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::{Backoff, time};
@@ -44,7 +45,6 @@ pub(crate) use remote::awaits_compaction;
 pub(crate) use scatter::{Rewrite, Scatter};
 pub(crate) use totals::totals;
 
-use crate::base::io::lacks_descriptors;
 use crate::base::probe::mark;
 use crate::base::thread_pool::ThreadPool;
 use crate::format::address::is_in_log;

@@ -3,8 +3,9 @@
 use std::io::{Error, Result};
 use std::sync::Arc;
 
+use ferric_io::{File, SYNC_CHUNK_BYTES, write_in_chunks};
+
 use super::repoint::Move;
-use crate::base::io::{File, SYNC_CHUNK_BYTES, write_in_chunks};
 use crate::format::address::{MAX_POSITION, MERGED};
 use crate::format::record::frame::{BLOCK, Body, Frame, HEADER as FRAME_HEADER};
 use crate::format::record::hint::{Frames, HintWriter};

@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
+use ferric_io::File;
+
 use super::scanned_record::Found;
-use crate::base::io::File;
 use crate::format::record::frame::{self, BLOCK, Body, Frame};
 use crate::format::record::{HEADER, Header, View};
 
@@ -191,8 +192,8 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::base::io::sim::SimIo;
-    use crate::base::io::{Io, OpenMode};
+    use ferric_io::sim::SimIo;
+    use ferric_io::{Io, OpenMode};
 
     #[test]
     fn frame_that_begins_a_term_has_no_record_checksum() {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ferric_io::File;
 use ferric_runtime::sync::Mutex;
 
 use super::base_rewrite::{RETRY_PAUSE, rewrite_bases, rewrite_shared};
@@ -14,7 +15,6 @@ use super::repoint::{Move, repoint_all};
 use super::scanned_record::{Decision, Found};
 use super::statistics::{SegmentInfo, SegmentStats};
 use super::{CompactionError, Failure, should_compress};
-use crate::base::io::File;
 use crate::format::address::is_in_log;
 use crate::format::error::WriteError;
 use crate::format::record::compressed::Compressor;

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ferric_io::sim::{Fault, SimIo};
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::thread::{self, JoinHandle};
 use ferric_runtime::{sim, time};
@@ -13,7 +14,6 @@ use super::*;
 use crate::Lsn;
 use crate::base::clock::ManualClock;
 use crate::base::deferred_free::DeferredFreeQueue;
-use crate::base::io::sim::{Fault, SimIo};
 use crate::format::address::{Region, region};
 use crate::format::meta::Meta;
 use crate::format::record::frame::{self, BLOCK};

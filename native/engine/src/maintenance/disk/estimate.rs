@@ -3,7 +3,8 @@
 use std::io::{ErrorKind, Result};
 use std::path::Path;
 
-use crate::base::io::{Io, OpenMode, Volume};
+use ferric_io::{Io, OpenMode, Volume};
+
 use crate::format::names::{MERGED_PREFIX, PREFIX};
 use crate::log::reserve::RESERVE_PREFIX;
 use crate::store::disk_budget::{Budget, MAX_SPACE_BYTES, Measurement};
@@ -61,7 +62,7 @@ pub fn usable_space(io: &dyn Io, dir: &Path) -> Result<(u64, u64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::io::sim::SimIo;
+    use ferric_io::sim::SimIo;
 
     #[test]
     fn reserve_files_do_not_count_against_the_usable_space() {

@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use ferric_io::{Volume, is_full};
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::time;
 
-use crate::base::io::{Volume, is_full};
 use crate::format::address::is_in_log;
 use crate::format::record::frame::BLOCK;
 use crate::log::{Files, Grant, TIERS, Tier};

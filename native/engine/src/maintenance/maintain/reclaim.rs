@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use ferric_io::is_full;
+use ferric_io::platform::trim_memory;
 use ferric_runtime::random::HashSet;
 use ferric_runtime::{thread, time};
 
 use super::release_pins::Yielded;
 use super::{Done, Worker};
-use crate::base::io::is_full;
-use crate::base::platform::trim_memory;
 use crate::format::address::is_in_log;
 use crate::format::record::frame::BLOCK;
 use crate::keyspace::live::Share;

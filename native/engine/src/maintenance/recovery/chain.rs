@@ -1,8 +1,9 @@
 //! Follows the log through consecutive frames and segments. The place where that sequence ends
 //! distinguishes a torn tail from corruption.
 
+use ferric_io::is_full;
+
 use super::inventory::SegmentFile;
-use crate::base::io::is_full;
 use crate::base::probe::{broken, mark};
 use crate::format::error::OpenError;
 use crate::format::record::View;

@@ -3,10 +3,11 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+use ferric_io::{Io, OpenMode, is_full, lacks_descriptors};
+
 use super::frames::Headers;
 use super::inventory::{Inventory, SegmentFile};
 use crate::Lsn;
-use crate::base::io::{Io, OpenMode, is_full, lacks_descriptors};
 use crate::format::error::OpenError;
 use crate::format::record::frame::BLOCK;
 use crate::format::record::manifest::Manifest;

@@ -4,9 +4,9 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ferric_io::{File, LOCK_FILE, LockGuard, OpenMode};
 use ferric_runtime::random::random_u64;
 
-use crate::base::io::{File, LOCK_FILE, LockGuard, OpenMode};
 use crate::format::error::OpenError;
 use crate::format::names::MANIFEST_FILE;
 use crate::format::record::manifest::{LEN as MANIFEST_LEN, Manifest};

@@ -5,10 +5,11 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ferric_io::File;
+
 use super::chain::Chain;
 use super::inventory::{Inventory, SegmentFile};
 use crate::Lsn;
-use crate::base::io::File;
 use crate::format::error::OpenError;
 use crate::format::record::frame::{BLOCK, Frame, HEADER};
 use crate::log::replication::{FrameInfo, LogEnd};

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
-use crate::base::io::{File, Mapping, OpenMode, Unreadable};
+use ferric_io::{File, Mapping, OpenMode, Unreadable};
+
 use crate::format::address::{MERGED, Region};
 use crate::format::error::OpenError;
 use crate::format::record::frame::BLOCK;

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::io::Result as IoResult;
 
+use ferric_io::{OpenMode, is_full, lacks_descriptors};
+
 use super::inventory::{Inventory, SegmentFile};
 use super::older_stores::CheckpointRange;
 use super::state::{Parts, State, in_parallel};
 use crate::base::deferred_free::DeferredFree;
-use crate::base::io::{OpenMode, is_full, lacks_descriptors};
 use crate::base::probe::{broken, mark};
 use crate::format::address::{MAX_LOG, POSITION_BITS, disk_record, position};
 use crate::format::record::manifest::Manifest;

@@ -26,10 +26,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ferric_io::LockGuard;
 use ferric_runtime::time;
 
 use crate::base::deferred_free::DeferredFreeQueue;
-use crate::base::io::LockGuard;
 use crate::base::probe::{broken, mark};
 use crate::format::error::OpenError;
 use crate::format::names::{MANIFEST_FILE, OWNER_FILE};

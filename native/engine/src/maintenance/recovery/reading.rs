@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use ferric_io::Mapping;
+
 use super::chain::Chain;
 use super::inventory::{Inventory, SegmentFile};
 use super::load::{Loaded, OTHER_SHARDS, Purpose, Source, Unusable, load};
@@ -11,7 +13,6 @@ use super::replay::{self, Context};
 use super::state::State;
 use super::{completeness, rebuild};
 use crate::base::deferred_free::{DeferredFree, DeferredFreeQueue, deferred_free_channel};
-use crate::base::io::Mapping;
 use crate::base::probe::{broken, mark};
 use crate::format::error::OpenError;
 use crate::format::record::frame::BLOCK;

@@ -4,6 +4,7 @@
 //! identified by 128 bits of a keyed hash. Memory is bounded: if there are too many keys, the lower
 //! half of the hash range is processed first, and the segments are read again for the rest.
 
+use ferric_io::Mapping;
 use ferric_runtime::random::HashMap;
 
 use super::chain::Chain;
@@ -12,7 +13,6 @@ use super::load::{Purpose, Source};
 use super::prehashed::Prehashed;
 use super::state::{Parts, State};
 use crate::base::deferred_free::DeferredFree;
-use crate::base::io::Mapping;
 use crate::base::probe::broken;
 use crate::format::address::ALIGN;
 use crate::format::address::{Region, disk_record};

@@ -8,6 +8,7 @@
 use std::hash::{Hash, Hasher};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
+use ferric_io::Mapping;
 use ferric_runtime::random::HashMap;
 use ferric_runtime::{channel, thread};
 
@@ -17,7 +18,6 @@ use super::prehashed::Prehashed;
 use super::resolve::{KeyCheck, check_keys, has_key};
 use super::state::{Parts, State, threads};
 use crate::base::deferred_free::DeferredFree;
-use crate::base::io::Mapping;
 use crate::base::probe::broken;
 use crate::format::address::{disk_record, is_in_log};
 use crate::format::error::OpenError;

@@ -4,9 +4,9 @@
 use std::io::Error;
 use std::path::Path;
 
+use ferric_io::is_unreadable;
 use ferric_runtime::thread;
 
-use crate::base::io::is_unreadable;
 use crate::format::error::OpenError;
 use crate::format::record::{HEADER, u32_at};
 use crate::log::Segments;

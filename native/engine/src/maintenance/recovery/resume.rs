@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use ferric_io::{File, OpenMode};
+
 use super::inventory::Inventory;
 use super::reading::Read;
 use crate::Lsn;
 use crate::base::deferred_free::DeferredFree;
-use crate::base::io::{File, OpenMode};
 use crate::base::probe::{broken, mark};
 use crate::format::error::OpenError;
 use crate::format::record::frame::{BLOCK, Term};

@@ -6,9 +6,9 @@
 //! so large records are always included. The standard error of the total is under 1 % for
 //! uncompressed values.
 
+use ferric_io::{BatchReader, Io, Read};
 use ferric_runtime::random::HashMap;
 
-use crate::base::io::{BatchReader, Io, Read};
 use crate::base::sort::sort_by_key;
 use crate::format::address::{Region, region};
 use crate::format::record::{HEADER, Header, Kind, total_len, u32_at};

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 
+use ferric_io::sim::SimIo;
+use ferric_io::{File, Io, OpenMode};
 use ferric_test_support::{Receive, wait_until};
 
-use crate::base::io::sim::SimIo;
-use crate::base::io::{File, Io, OpenMode};
 use crate::format::address::{MERGED, Region};
 use crate::format::meta::Meta;
 use crate::format::record::frame::{BLOCK, Body, Frame, HEADER as FRAME_HEADER};

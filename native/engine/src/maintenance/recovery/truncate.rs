@@ -6,8 +6,9 @@
 
 use std::sync::Arc;
 
+use ferric_io::OpenMode;
+
 use super::frames::Headers;
-use crate::base::io::OpenMode;
 use crate::format::error::OpenError;
 use crate::format::record::frame::BLOCK;
 use crate::log::Files;

@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use ferric_io::Io;
+
 use super::load::{Purpose, Source};
 use super::reading::Found;
 use super::{completeness, directory};
-use crate::base::io::Io;
 use crate::format::error::{Corruption, OpenError};
 use crate::store::options::Options;
 

@@ -4,7 +4,8 @@
 
 use std::io::{ErrorKind, Result};
 
-use crate::base::io::OpenMode;
+use ferric_io::OpenMode;
+
 use crate::format::record::u64_at;
 use crate::log::Files;
 

@@ -2,11 +2,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ferric_io::sim::SimIo;
 use ferric_test_support::wait_until;
 
 use super::progress::Progress;
 use super::worker::rate_for;
-use crate::base::io::sim::SimIo;
 use crate::{Engine, ManualClock, Meta, Options};
 
 const SEGMENT: u64 = 64 << 10;

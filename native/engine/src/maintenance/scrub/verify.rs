@@ -4,10 +4,10 @@ use std::io::{Error, ErrorKind, Result as IoResult};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ferric_io::{File, Io, OpenMode, is_loss, read_only_file};
 use ferric_runtime::sync::Mutex;
 
 use crate::Lsn;
-use crate::base::io::{File, Io, OpenMode, is_loss, read_only_file};
 use crate::format::address::{Region, is_in_log, position};
 use crate::format::error::Corruption;
 use crate::format::names::{CHECKPOINT_PREFIX, LIST, MANIFEST_FILE};

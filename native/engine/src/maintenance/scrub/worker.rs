@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ferric_io::{File, OpenMode};
 use ferric_runtime::time;
 
 use super::progress::{MAX_REMEMBERED, Progress};
 use super::verify::{FileVerifier, Pace, VerifyError};
 use crate::base::clock::Clock;
-use crate::base::io::{File, OpenMode};
 use crate::format::error::Corruption;
 use crate::format::names::MANIFEST_FILE;
 use crate::log::remote_file::RemoteFile;

@@ -225,11 +225,11 @@ mod tests {
 
     use super::*;
     use crate::base::clock::{Clock, ManualClock};
-    use crate::base::io::sim::SimIo;
     use crate::format::meta::Meta;
     use crate::maintenance::recovery::{self, Recovered};
     use crate::store::access::Access;
     use crate::store::options::Options;
+    use ferric_io::sim::SimIo;
 
     const NOW_MS: u64 = 1_000_000_000;
 

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use ferric_io::platform::trim_memory;
 use ferric_runtime::sync::{Condvar, Mutex, MutexGuard};
 use ferric_runtime::{thread, time};
 
@@ -16,7 +17,6 @@ mod unnamed;
 mod watchdog;
 
 use crate::base::deferred_free::DeferredFreeQueue;
-use crate::base::platform::trim_memory;
 use crate::log::{Files, Prefaulter};
 use crate::maintenance::disk::Disk;
 use crate::store::access::Access;

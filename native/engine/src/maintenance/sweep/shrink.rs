@@ -2,9 +2,9 @@
 
 use std::sync::atomic::Ordering;
 
+use ferric_io::platform::trim_memory;
 use ferric_runtime::sync::RwLockWriteGuard;
 
-use crate::base::platform::trim_memory;
 use crate::keyspace::shard::Space;
 use crate::store::core::Core;
 

@@ -8,10 +8,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use ferric_io::{File, OpenMode};
 use ferric_runtime::random::HashSet;
 use ferric_runtime::time;
 
-use crate::base::io::{File, OpenMode};
 use crate::format::address::is_in_log;
 use crate::format::error::Failure;
 use crate::format::names::MANIFEST_FILE;

@@ -4,7 +4,8 @@ use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::base::io::Io;
+use ferric_io::Io;
+
 use crate::{Engine, Options, RemoteSegments};
 
 /// The files of a store at one position of its log. They are removed when this is dropped.

@@ -7,7 +7,7 @@ use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::base::io::{BatchReader, Descriptors, File, Io, LockGuard, Mapping, OpenMode};
+use ferric_io::{BatchReader, Descriptors, File, Io, LockGuard, Mapping, OpenMode};
 
 pub(super) struct ReadOnlyIo(pub Arc<dyn Io>);
 

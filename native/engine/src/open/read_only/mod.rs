@@ -11,7 +11,8 @@ mod io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use crate::base::io::OpenMode;
+use ferric_io::OpenMode;
+
 use crate::format::names::MANIFEST_FILE;
 use crate::store::access::{Access, Entry, LogOrderEntry};
 use crate::store::pages::CopiedPages;

@@ -307,9 +307,9 @@ impl Locked<'_, '_> {
 mod tests {
     use std::sync::Arc;
 
-    use crate::base::io::sim::SimIo;
     use crate::engine::Engine;
     use crate::store::options::Options;
+    use ferric_io::sim::SimIo;
 
     #[test]
     fn invalid_space_table_is_not_reported_as_a_broken_chain() {

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam_epoch as epoch;
+use ferric_io::File;
 use ferric_runtime::random::HashSet;
 use ferric_runtime::time;
 
-use crate::base::io::File;
 use crate::base::sort::sort_by_key;
 use crate::format::address::ChainLocation;
 use crate::format::record::frame::BLOCK;

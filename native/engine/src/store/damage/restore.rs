@@ -6,8 +6,8 @@ use std::io::Result;
 use std::ops::Range;
 
 use crossbeam_epoch as epoch;
+use ferric_io::{File, OpenMode};
 
-use crate::base::io::{File, OpenMode};
 use crate::format::record::frame::{self, BLOCK};
 use crate::log::Files;
 use crate::log::remote_file::RemoteFile;

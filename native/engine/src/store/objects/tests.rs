@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 
+use ferric_io::sim::SimIo;
 use ferric_test_support::{Receive, wait_until};
 
 use crate::base::clock::ManualClock;
-use crate::base::io::sim::SimIo;
 use crate::engine::Engine;
 use crate::format::address::{ChainLocation, MERGED, Region, region};
 use crate::format::error::{ReadError, WriteError};

@@ -8,8 +8,9 @@
 use std::io;
 use std::sync::Arc;
 
+use ferric_io::lacks_descriptors;
+
 use super::completion::find;
-use crate::base::io::lacks_descriptors;
 use crate::format::record::hint::{Hint, HintBlocks, HintHeader};
 use crate::format::record::{Header, Kind, View};
 use crate::keyspace::fetch::{ColdRef, Extent, ReadHandler};

@@ -5,12 +5,12 @@ use std::sync::atomic::Ordering;
 
 use ::log::Level;
 use crossbeam_epoch as epoch;
+use ferric_io::is_unreadable;
 use ferric_runtime::random::HashSet;
 use ferric_runtime::time;
 
 use super::balance::{Candidate, Plan, Uses, beside, cache_limits, divide, plan};
 use crate::base::account::Purpose;
-use crate::base::io::is_unreadable;
 use crate::format::address::is_in_log;
 use crate::format::record::hint::each_record;
 use crate::keyspace::live::Share;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use memmap2::{MmapMut, MmapRaw};
 
-use crate::base::io::{Io, Submission, Volume};
+use crate::{Io, Submission, Volume};
 
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod linux;
@@ -18,11 +18,12 @@ mod linux;
 mod portable;
 
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
-pub(crate) use linux::Linux as Os;
+pub use linux::Linux as Os;
 #[cfg(any(not(target_os = "linux"), feature = "portable"))]
-pub(crate) use portable::Portable as Os;
+pub use portable::Portable as Os;
 
-pub(crate) trait Platform {
+/// What the engine needs of an operating system, beyond POSIX.
+pub trait Platform {
     /// The error numbers with which a device or a file system reports lost data.
     const LOST_DATA: &[i32];
 
@@ -45,7 +46,7 @@ pub(crate) trait Platform {
     /// Opens the file again for aligned reads that bypass the page cache, if that is possible.
     fn open_direct(file: &File) -> Option<File>;
 
-    /// See [`crate::base::io::File::read_without_waiting`].
+    /// See [`crate::File::read_without_waiting`].
     fn read_without_waiting(file: &File, buf: &mut [u8], offset: u64) -> usize;
 
     /// Interprets the result of statfs(2).

@@ -4,7 +4,7 @@ use std::io::Result;
 
 use memmap2::MmapMut;
 
-use crate::base::io::batch::MAX_SPARE_BYTES;
+use crate::batch::MAX_SPARE_BYTES;
 
 /// Minimum buffer size: fits a record of a few kilobytes, rounded out to whole blocks.
 const MIN_BYTES: usize = 16 << 10;

@@ -372,7 +372,7 @@ mod tests {
     use super::super::super::{File, Io, OpenMode};
     use super::super::UringIo;
     use super::*;
-    use crate::base::io::TempDir;
+    use crate::TempDir;
     use std::path::Path;
 
     fn file_of(io: &dyn Io, dir: &Path, bytes: &[u8]) -> Arc<dyn File> {
@@ -384,7 +384,7 @@ mod tests {
     /// Runs `test` with a reader and a file of 64 KiB, each byte its offset's quotient by 256.
     fn with_reader(depth: usize, test: impl FnOnce(UringReader, Arc<dyn File>)) {
         let (Ok(uring), Ok(reader)) =
-            (UringIo::new(crate::base::io::Submission::Queued), UringReader::open(depth))
+            (UringIo::new(crate::Submission::Queued), UringReader::open(depth))
         else {
             return ferric_test_support::skip("io-uring", "no io_uring");
         };

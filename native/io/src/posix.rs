@@ -10,7 +10,7 @@ use std::time::UNIX_EPOCH;
 
 use super::batch::PoolReader;
 use super::{BatchReader, Descriptors, File, Io, LOCK_FILE, LockGuard, Mapping, OpenMode};
-use crate::base::platform::{Os, Platform, is_unsupported};
+use crate::platform::{Os, Platform, is_unsupported};
 
 /// Largest single write of [`File::fill_zero`]: large enough to keep the device busy, small enough
 /// not to matter as memory.
@@ -467,7 +467,7 @@ mod tests {
 
     #[test]
     fn allocate_falls_back_to_writing_zeros() {
-        let dir = crate::base::io::TempDir::new();
+        let dir = crate::TempDir::new();
         let file = PosixIo.open_file(&dir.path().join("f"), OpenMode::Create).unwrap();
         file.write_all_at(b"kept", 0).unwrap();
         let calls = std::cell::Cell::new(0);
@@ -485,7 +485,7 @@ mod tests {
 
     #[test]
     fn failed_allocate_restores_the_length() {
-        let dir = crate::base::io::TempDir::new();
+        let dir = crate::TempDir::new();
         let file = PosixIo.open_file(&dir.path().join("f"), OpenMode::Create).unwrap();
         file.write_all_at(b"kept", 0).unwrap();
         let fill = |file: &fs::File, len| {

@@ -9,8 +9,8 @@ use ferric_runtime::sync::{Condvar, Mutex};
 use super::{BatchReader, MAX_DEPTH, Read, Waker};
 
 /// A reader for disks that answer at once, as the simulated one does: every read goes through
-/// [`crate::base::io::File::read_exact_at`], in the order of submission.
-pub(in crate::base::io) struct ImmediateReader {
+/// [`crate::File::read_exact_at`], in the order of submission.
+pub(crate) struct ImmediateReader {
     depth: usize,
     finished: VecDeque<(u64, Result<Vec<u8>>)>,
     signal: Arc<Signal>,
@@ -25,7 +25,7 @@ struct Signal {
 
 impl ImmediateReader {
     /// A reader that keeps up to `depth` outcomes.
-    pub(in crate::base::io) fn new(depth: usize) -> Self {
+    pub(crate) fn new(depth: usize) -> Self {
         let depth = depth.clamp(1, MAX_DEPTH);
         Self { depth, finished: VecDeque::new(), signal: Arc::default() }
     }

@@ -10,7 +10,7 @@ use memmap2::{Mmap, MmapOptions};
 
 use super::File;
 use super::errors::{Unreadable, is_unreadable};
-use crate::base::platform::{Os, Platform, is_unsupported};
+use crate::platform::{Os, Platform, is_unsupported};
 
 /// Buffer size for the reads that check a file before it is mapped.
 const CHUNK_BYTES: usize = 1 << 20;

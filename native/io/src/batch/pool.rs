@@ -23,7 +23,7 @@ const STACK_BYTES: usize = 128 << 10;
 const MAX_SPARE: usize = 256 << 10;
 
 /// A pool of threads that call `pread`. They end when the reader is dropped.
-pub(in crate::base::io) struct PoolReader {
+pub(crate) struct PoolReader {
     depth: usize,
     in_flight: usize,
     shared: Arc<Shared>,
@@ -61,7 +61,7 @@ impl PoolReader {
     ///
     /// # Errors
     /// The system refuses a thread.
-    pub(in crate::base::io) fn open(depth: usize) -> Result<Self> {
+    pub(crate) fn open(depth: usize) -> Result<Self> {
         let depth = depth.clamp(1, MAX_DEPTH);
         let (sender, events) = channel();
         let mut reader = Self {

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use super::{Io, PosixIo, Submission};
-use crate::base::platform::{Os, Platform};
+use crate::platform::{Os, Platform};
 
 /// The operator's choice of a back end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::mem::MaybeUninit;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use crate::base::platform::{Os, Platform};
+use crate::platform::{Os, Platform};
 
 /// The file system that holds a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

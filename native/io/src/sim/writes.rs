@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use ferric_runtime::{thread, time};
 
 use super::SimIo;
-use crate::base::io::{File, QueuedWrite, WriteQueue};
+use crate::{File, QueuedWrite, WriteQueue};
 
 /// How long a write of the log takes, by its offset in the file.
 pub type Latency = Arc<dyn Fn(u64) -> Duration + Send + Sync>;

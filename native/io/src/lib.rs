@@ -1,4 +1,4 @@
-//! The only module that touches files.
+//! The engine's access to files and to the operating system.
 //!
 //! All other code uses [`Io`] and [`File`], so that the same log writer, recovery and compaction
 //! run on the kernel (`posix`, `uring`) and on a simulated disk (`sim`), which drops, tears and
@@ -16,18 +16,18 @@ mod conformance;
 mod errors;
 mod mapping;
 mod open_files;
+pub mod platform;
 mod posix;
 mod probe;
 pub mod sim;
 mod stamp;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
-pub(crate) mod uring;
+mod uring;
 mod volume;
 mod write_queue;
 
 pub use batch::{BatchReader, Read, Waker};
-pub(crate) use errors::is_loss;
-pub use errors::{Unreadable, is_full, is_unreadable, lacks_descriptors};
+pub use errors::{Unreadable, is_full, is_loss, is_unreadable, lacks_descriptors};
 #[cfg(test)]
 pub(crate) use ferric_test_support::TempDir;
 pub use mapping::Mapping;
@@ -40,7 +40,7 @@ pub use write_queue::{MAX_QUEUED_WRITES, QueuedWrite, WriteQueue};
 
 /// Bytes that background work writes between two syncs. A sync of the log may have to wait for that
 /// many.
-pub(crate) const SYNC_CHUNK_BYTES: u64 = 1 << 20;
+pub const SYNC_CHUNK_BYTES: u64 = 1 << 20;
 
 /// How [`Io::open`] opens a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ pub enum Submission {
 
 /// [`File::write_durable`] for background work: in chunks, so that syncs of the log can run in
 /// between.
-pub(crate) fn write_in_chunks(file: &dyn File, bytes: &[u8], offset: u64) -> Result<()> {
+pub fn write_in_chunks(file: &dyn File, bytes: &[u8], offset: u64) -> Result<()> {
     let offsets = (offset..).step_by(SYNC_CHUNK_BYTES as usize);
     let mut chunks = bytes.chunks(SYNC_CHUNK_BYTES as usize).zip(offsets);
     chunks.try_for_each(|(chunk, offset)| file.write_durable(chunk, offset))
@@ -272,6 +272,7 @@ pub trait File: Any + Send + Sync {
 }
 
 /// Implements the remaining methods of [`File`] for a read-only file.
+#[macro_export]
 macro_rules! read_only_file {
     () => {
         fn write_all_at(&self, _: &[u8], _: u64) -> std::io::Result<()> {
@@ -294,16 +295,15 @@ macro_rules! read_only_file {
             Err(std::io::ErrorKind::Unsupported.into())
         }
 
-        fn map(&self, _: u64) -> std::io::Result<$crate::base::io::Mapping> {
+        fn map(&self, _: u64) -> std::io::Result<$crate::Mapping> {
             Err(std::io::Error::from_raw_os_error(libc::ENODEV))
         }
 
-        fn descriptors(&self) -> Option<$crate::base::io::Descriptors<'_>> {
+        fn descriptors(&self) -> Option<$crate::Descriptors<'_>> {
             None
         }
     };
 }
-pub(crate) use read_only_file;
 
 /// An open file's descriptors, both of which can be read.
 #[derive(Clone, Copy, Debug)]
@@ -314,4 +314,5 @@ pub struct Descriptors<'a> {
     pub direct: Option<BorrowedFd<'a>>,
 }
 
-pub(crate) const LOCK_FILE: &str = "LOCK";
+/// The file whose lock keeps other processes out of a directory.
+pub const LOCK_FILE: &str = "LOCK";

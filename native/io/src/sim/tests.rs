@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ferric_runtime::sync::Mutex;
 
 use super::{Fault, SimIo};
-use crate::base::io::{File, Io, OpenMode};
+use crate::{File, Io, OpenMode};
 
 const DIR: &str = "/d";
 
@@ -457,9 +457,7 @@ fn batch_reads_see_faults_and_corruption() {
     io.fail_at(before + 2, Fault::Eio);
     for token in 0..3 {
         let file = Arc::clone(&file);
-        reader
-            .submit(crate::base::io::Read { file, offset: 0, len: 3, cached: false, token })
-            .unwrap();
+        reader.submit(crate::Read { file, offset: 0, len: 3, cached: false, token }).unwrap();
     }
     assert_eq!((io.calls(), io.faults_fired()), (before + 3, 1));
     let mut outcomes = Vec::new();

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io::{Error, ErrorKind};
 
-use crate::base::platform::{Os, Platform};
+use crate::platform::{Os, Platform};
 
 /// Whether a write failed for lack of space: on the device, in the quota of the user, group or
 /// project, or under the maximum file size (RLIMIT_FSIZE, or the file system's own). All of these
@@ -63,7 +63,7 @@ impl From<Unreadable> for Error {
 }
 
 /// Whether a failed read means that the bytes are gone.
-pub(crate) fn is_loss(error: &Error) -> bool {
+pub fn is_loss(error: &Error) -> bool {
     is_unreadable(error) || error.kind() == ErrorKind::UnexpectedEof
 }
 

@@ -127,7 +127,7 @@ mod tests {
 
     use super::super::super::{Io, OpenMode, PosixIo};
     use super::*;
-    use crate::base::io::TempDir;
+    use crate::TempDir;
 
     /// Runs `test` with an empty table, if this kernel has any.
     fn with_table(test: impl FnOnce(&Submitter<'_>, &mut Registered, &dyn Fn() -> Arc<dyn File>)) {

@@ -11,7 +11,7 @@ use io_uring::{IoUring, opcode, types};
 
 use super::ring::MAX_TRANSFER;
 use super::{InFlight, UringFile};
-use crate::base::io::{File, MAX_QUEUED_WRITES, QueuedWrite, Submission, WriteQueue};
+use crate::{File, MAX_QUEUED_WRITES, QueuedWrite, Submission, WriteQueue};
 
 pub(super) struct UringWrites {
     ring: IoUring,
@@ -160,8 +160,8 @@ mod tests {
     use memmap2::MmapMut;
 
     use super::*;
-    use crate::base::io::uring::UringIo;
-    use crate::base::io::{OpenMode, TempDir};
+    use crate::uring::UringIo;
+    use crate::{OpenMode, TempDir};
 
     fn block(file: &Arc<dyn File>, number: u8) -> QueuedWrite {
         let mut bytes = MmapMut::map_anon(4096).unwrap();

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use memmap2::{Advice, MmapMut, MmapRaw, RemapOptions, UncheckedAdvice};
 
 use super::{Platform, is_unsupported};
-use crate::base::io::uring::UringIo;
-use crate::base::io::{Io, Submission, Volume};
+use crate::uring::UringIo;
+use crate::{Io, Submission, Volume};
 
 /// Values of `f_type` in statfs(2).
 const BTRFS: u32 = 0x9123_683e;
@@ -23,7 +23,8 @@ const ZFS: u32 = 0x2fc1_2fc1;
 /// The flag of preadv2(2) that forbids waiting for the disk.
 const RWF_NOWAIT: libc::c_long = 8;
 
-pub(crate) struct Linux;
+/// Linux, with all of its extensions.
+pub struct Linux;
 
 impl Platform for Linux {
     const LOST_DATA: &[i32] =
@@ -201,7 +202,7 @@ mod tests {
     #[test]
     fn a_file_systems_checksum_error_is_lost_data() {
         for errno in [libc::ENODATA, libc::EUCLEAN] {
-            assert!(crate::base::io::is_unreadable(&Error::from_raw_os_error(errno)), "{errno}");
+            assert!(crate::is_unreadable(&Error::from_raw_os_error(errno)), "{errno}");
         }
     }
 }

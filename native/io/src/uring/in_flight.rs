@@ -2,7 +2,7 @@
 //!
 //! Such a write outlives a killed process, and could land on what the next process has written and
 //! acknowledged. It keeps its open file alive, and with it a shared lock, for which
-//! [`Io::await_writes`](crate::base::io::Io::await_writes) waits.
+//! [`Io::await_writes`](crate::Io::await_writes) waits.
 
 use std::fs;
 

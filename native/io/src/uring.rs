@@ -375,7 +375,7 @@ impl File for UringFile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::io::TempDir;
+    use crate::TempDir;
 
     /// Runs `test` on a fresh file, or skips it if this machine has no io_uring.
     fn with_file(test: impl FnOnce(&UringIo, &UringFile)) {

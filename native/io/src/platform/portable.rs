@@ -10,7 +10,7 @@ use std::sync::Arc;
 use memmap2::{MmapMut, MmapRaw, UncheckedAdvice};
 
 use super::{Platform, is_unsupported};
-use crate::base::io::{Io, Submission, Volume};
+use crate::{Io, Submission, Volume};
 
 /// On macOS, `MADV_DONTNEED` only makes the pages the first to be swapped out.
 #[cfg(target_os = "macos")]
@@ -20,7 +20,8 @@ const DISCARD: UncheckedAdvice = UncheckedAdvice::DontNeed;
 
 const MIN_PAGE_SIZE: usize = 4096;
 
-pub(crate) struct Portable;
+/// What macOS and Linux have in common.
+pub struct Portable;
 
 impl Platform for Portable {
     const LOST_DATA: &[i32] = &[
@@ -151,7 +152,7 @@ mod tests {
     use std::os::unix::fs::FileExt;
 
     use super::*;
-    use crate::base::io::{TempDir, is_full};
+    use crate::{TempDir, is_full};
 
     fn sync_with(errors: &[i32]) -> Result<()> {
         let mut errors = errors.iter().copied().map(Error::from_raw_os_error);
