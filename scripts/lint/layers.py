@@ -16,13 +16,15 @@ LAYERS = {
     "native/engine": "base format log keyspace store maintenance engine features open tools",
     "native/server": "base state node execution features commands startup",
 }
+# The crates that hold the lower layers of another one.
+LOWER_CRATES = {"native/server": ["native/state", "native/executor"]}
 FEATURES = "features"
 
 LITERALS_AND_COMMENTS = re.compile(
     r"""//.*|\bb?r(\#*)"(?s:.*?)"\1|"(?:[^"\\]|\\(?s:.))*"|'(?:[^'\\\n]|\\.)'"""
 )
 TEST_FILE = re.compile(r"(^|[/_])tests?(/|\.rs$)|(^|/)testing(/|\.rs$)")
-TEST_MODULE = re.compile(r"^#\[cfg\(test\)\]\nmod \w+ \{.*?^\}", re.MULTILINE | re.DOTALL)
+TEST_MODULE = re.compile(r"^#\[cfg\(test\)\]\n(pub\S* )?mod \w+ \{.*?^\}", re.MULTILINE | re.DOTALL)
 IMPL = re.compile(r"^impl(?:<.*?>)? (\w+)(?:<.*?>)? \{\n((?s:.*?))^\}", re.MULTILINE)
 METHOD = re.compile(r"\bpub\S* fn (\w+)(?:<.*?>)?\(\s*[^,:)]*self\b")
 
@@ -138,11 +140,14 @@ def core_violations(files: dict[str, str]) -> Iterator[str]:
 def main() -> int:
     problems = []
     for crate, layers in LAYERS.items():
-        src = Path(crate, "src")
-        files = {str(path.relative_to(src)): path.read_text() for path in src.rglob("*.rs")}
-        problems += [f"{src}/{problem}" for problem in violations(layers.split(), files)]
+        # The crate itself comes last, so that its lib.rs counts.
+        roots = [Path(it, "src") for it in (*LOWER_CRATES.get(crate, ()), crate)]
+        files = {str(it.relative_to(src)): it.read_text() for src in roots for it in src.rglob("*.rs")}
+        found = list(violations(layers.split(), files))
         if crate == "native/server":
-            problems += [f"{src}/{problem}" for problem in core_violations(files)]
+            found += core_violations(files)
+        homes = {folder.name: src for src in roots for folder in src.iterdir()}
+        problems += [f"{homes[re.split('[/ ]', problem)[0]]}/{problem}" for problem in found]
     for problem in problems:
         print(problem, file=sys.stderr)
     if problems:

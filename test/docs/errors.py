@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NotRequired, TypedDict
 
 ROOT = Path(__file__).parents[2]
-CRATES = ["commands", "net", "search", "server"]
+CRATES = ["commands", "executor", "net", "search", "server", "state"]
 SOURCES = ["lib/**/*.ex", *(f"native/{it}/src/**/*.rs" for it in CRATES)]
 # Every error with one of these codes needs advice, as do those in the server's table of errors.
 OTHER_CODES = ["CROSSSLOT", "DENIED", "LOCKED", "NOCURSOR"]

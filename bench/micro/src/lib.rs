@@ -67,7 +67,7 @@ impl CommandFixture {
         let durability = Durability::Async { interval: Duration::from_millis(100) };
         let mut engine = options(&dir, durability);
         engine.shards = 2;
-        let server = Server::open(engine, ServerOptions::default()).expect("an empty store");
+        let server = ferric_server::open(engine, ServerOptions::default()).expect("an empty store");
         let peer = Peer {
             address: "127.0.0.1:1".to_owned(),
             local: "127.0.0.1:2".to_owned(),

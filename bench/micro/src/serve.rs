@@ -12,7 +12,7 @@ use std::time::Duration;
 use ferric_engine::io::{Backend, open_backend};
 use ferric_engine::{Durability, Options};
 use ferric_net::{Host, Network, Options as Serving};
-use ferric_server::{Server, ServerOptions};
+use ferric_server::ServerOptions;
 use socket2::SockRef;
 
 struct Process;
@@ -44,7 +44,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         let interval = if is_untimed { Duration::from_secs(3600) } else { Durability::INTERVAL };
         options.durability = Durability::Async { interval };
     }
-    let server = Arc::new(Server::open(options, ServerOptions::default())?);
+    let server = Arc::new(ferric_server::open(options, ServerOptions::default())?);
     let network = Network::start(server, Arc::new(Process), Serving::default())?;
     let listener = TcpListener::bind(("127.0.0.1", port))?;
     listener.set_nonblocking(true)?;

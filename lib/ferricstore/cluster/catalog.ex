@@ -3,7 +3,7 @@ defmodule FerricStore.Cluster.Catalog do
   Chooses the users and settings of a cluster when its upgrade is finalized.
 
   Until then each node has its own. `cluster finalize` collects `freeze/0` from every node and passes
-  the results to `adopt/2` on the leader. `native/server/src/node/catalog` then replicates them.
+  the results to `adopt/2` on the leader. `native/executor/src/node/catalog` then replicates them.
   """
 
   alias FerricStore.{Native, Store}

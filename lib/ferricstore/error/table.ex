@@ -1,6 +1,6 @@
 defmodule FerricStore.Error.Table do
   @moduledoc false
-  # The engine's table of our own errors (native/server/src/base/errors.rs), to which
+  # The engine's table of our own errors (native/state/src/base/errors.rs), to which
   # native/nif/src/errors.rs adds the cluster's. Code here makes and recognises them by name, and
   # never by their wording.
 

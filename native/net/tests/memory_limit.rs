@@ -201,7 +201,7 @@ fn every_kind_of_work_stays_within_the_promised_memory() -> Result<(), Failure> 
     options.max_memory = budget;
     options.shards = 2;
     options.durability = Durability::Async { interval: Duration::from_secs(1) };
-    let server = Arc::new(Server::open(options, ServerOptions::default())?);
+    let server = Arc::new(ferric_server::open(options, ServerOptions::default())?);
     let options = Options { threads: 2, send_timeout: Duration::from_secs(60) };
     let network = Network::start(Arc::clone(&server), Arc::new(NoHost), options)?;
     let listener = TcpListener::bind("127.0.0.1:0")?;

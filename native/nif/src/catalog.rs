@@ -15,7 +15,7 @@ fn catalog_items<'a>(env: Env<'a>, store: ResourceArc<Store>) -> Vec<(Term<'a>, 
 
 #[rustler::nif]
 fn access_settings(store: ResourceArc<Store>) -> (bool, bool, usize) {
-    let now = store.server().effective();
+    let now = ferric_server::config::startup::effective(&store.server());
     (now.needs_login, now.protected_mode, now.max_clients)
 }
 

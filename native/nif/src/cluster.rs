@@ -130,7 +130,7 @@ impl Host for ErlangHost {
     fn prepare(&self) {
         let Some(server) = self.server.lock().upgrade() else { return };
         await_other_groups(&server, self.is_new);
-        if let Err(why) = server.begin_leading() {
+        if let Err(why) = ferric_server::begin_leading(&server) {
             self.notify((atoms::error(), why));
         }
     }

@@ -189,10 +189,11 @@ fn open_store(options: OpenOptions, opening: &Opening) -> Result<Store, Refusal>
     if let Some(warning) = budget::warning(engine_options.max_memory) {
         log::warn!("{warning}");
     }
-    let opened = Server::open(engine_options, server_options).map_err(|error| match &cluster {
-        Some(cluster) => refusal_of_node(cluster, error),
-        None => refusal(error),
-    });
+    let opened =
+        ferric_server::open(engine_options, server_options).map_err(|error| match &cluster {
+            Some(cluster) => refusal_of_node(cluster, error),
+            None => refusal(error),
+        });
     let server = Arc::new(opened?);
     let cluster = cluster.map(|node| {
         let links = node.begin(&server, messenger).map_err(|it| (atoms::io(), it.to_string()))?;

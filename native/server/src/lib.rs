@@ -3,19 +3,19 @@
 //! clients and its users are here.
 //!
 //! The layers are, from the bottom: `base`, `state`, `node`, `execution`, `features`, `commands`
-//! and `startup`. Each imports only those below it. The public paths do not follow the layers.
+//! and `startup`. Each imports only those below it. The first two are in `ferric_state`, and the
+//! next two in `ferric_executor`. The public paths do not follow the layers.
 
-mod base;
 mod commands;
-mod execution;
 mod features;
-mod node;
 mod startup;
-mod state;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
 mod tests;
+
+use ferric_executor::{execution, node};
+use ferric_state::{base, state};
 
 pub use base::codec::value_codec;
 pub use base::control::Control;
@@ -30,6 +30,7 @@ pub use node::server::Server;
 pub use node::session::Session;
 pub use node::{catalog, context, discovery, gate, metrics, opening, server, session};
 pub use startup::dry_run::DryRun;
+pub use startup::{begin_leading, open};
 pub use state::groups::violations::ViolationReport;
 pub use state::pubsub::{MailCallback, MailEvent};
 pub use state::{acl, audit, clients, pubsub, sidecars, statistics, tracking};

@@ -17,6 +17,7 @@ use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Durability, ManualClock, Missing, Options};
 use ferric_runtime::channel::recv;
 use ferric_runtime::thread;
+pub use ferric_state::testing::{local_peer, users};
 pub use ferric_test_support::CapturedLog;
 use ferric_test_support::Receive;
 
@@ -24,8 +25,6 @@ use crate::base::options::ServerOptions;
 use crate::base::progress::{Next, Progress};
 use crate::node::server::Server;
 use crate::node::session::Session;
-use crate::state::acl::{Acl, File};
-use crate::state::clients::{Peer, Transport};
 
 /// A server with one connected client.
 pub struct Fixture {
@@ -40,16 +39,6 @@ pub struct Fixture {
 impl Default for Fixture {
     fn default() -> Fixture {
         Fixture::with(ServerOptions::default(), |_| {})
-    }
-}
-
-/// A client on this machine.
-pub fn local_peer(port: u16) -> Peer {
-    Peer {
-        address: format!("127.0.0.1:{port}"),
-        local: "127.0.0.1:6379".to_owned(),
-        transport: Transport::Tcp,
-        loopback: true,
     }
 }
 
@@ -90,7 +79,7 @@ impl Fixture {
         options.segment_size = 1 << 20;
         options.durability = server.durability;
         change(&mut options);
-        let mut server = Server::open(options, server).expect("it opens");
+        let mut server = crate::open(options, server).expect("it opens");
         // Where a call ends must not depend on the speed of the machine.
         server.long_slice = Duration::MAX;
         let session = server.connect(local_peer(5555)).expect("accepted");
@@ -196,11 +185,6 @@ pub fn wait_until_past(unix_ms: u64) {
 /// Waits until every TTL of at most `ttl_ms` that has been set so far is over.
 pub fn outlive_ttl(ttl_ms: u64) {
     wait_until_past(crate::base::clock::wall_clock_us() / 1000 + ttl_ms);
-}
-
-/// An ACL without a server, with only the default user.
-pub fn users() -> Arc<Acl> {
-    Arc::new(Acl::new(File::new(Arc::new(SimIo::new()), "users.acl".into())))
 }
 
 /// A command as clients send it.

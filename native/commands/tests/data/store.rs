@@ -63,7 +63,7 @@ impl Store {
         options.durability = Durability::Async { interval: Duration::from_millis(5) };
         options.segment_size = 4 << 20;
         configure(&mut options);
-        let server = Server::open(options, ServerOptions::default()).expect("a store");
+        let server = ferric_server::open(options, ServerOptions::default()).expect("a store");
         let engine = Arc::clone(server.engine());
         let peer = Peer {
             address: "127.0.0.1:1".into(),

@@ -15,6 +15,7 @@ use crate::base::control::Control;
 use crate::base::errors::OwnError;
 use crate::features::export::send;
 use crate::features::export::transfer::Destination;
+use crate::features::export::transfer::start_export;
 use crate::features::export::{Flavor, Request, Target};
 use crate::features::replicaof::status::migration_status;
 use crate::features::replicas::{self, Begin};
@@ -160,7 +161,7 @@ fn serve_replica(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 fn export_for(server: &Server, plan: &Plan) -> Result<Transfer, String> {
     let request = Request { target: plan.target, ..Request::SNAPSHOT };
     let destination = Destination::Replica(plan.clone());
-    Transfer::start(server, request, destination).map_err(|it| it.to_string())
+    start_export(server, request, destination).map_err(|it| it.to_string())
 }
 
 fn require_connection(session: &Session) -> Outcome {
@@ -203,7 +204,7 @@ fn export_to_file(ctx: &mut Context<'_, '_>, request: Request, path: &[u8]) -> O
         None => {
             refuse_partial_copy(ctx.caller.server)?;
             let destination = Destination::File(OsStr::from_bytes(path).into());
-            Transfer::start(ctx.caller.server, request, destination).map_err(|it| it.reply())?
+            start_export(ctx.caller.server, request, destination).map_err(|it| it.reply())?
         }
     };
     match transfer.poll() {
@@ -240,7 +241,7 @@ fn start_stream(
     let session = &mut *ctx.caller.session;
     require_connection(session)?;
     let transfer =
-        Transfer::start(ctx.caller.server, request, destination).map_err(|error| error.reply())?;
+        start_export(ctx.caller.server, request, destination).map_err(|error| error.reply())?;
     session.exporting.stream = Some(Box::new(Stream { transfer, framing }));
     session.output_source = Some(send::next_chunk);
     // Opening the copy may take longer than a client may be idle.

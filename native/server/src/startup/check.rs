@@ -12,6 +12,7 @@ use crate::base::options::ServerOptions;
 use crate::node::catalog;
 use crate::node::file_copies::{recover, stored_catalog};
 use crate::node::opening::for_values;
+use crate::node::server::Server;
 use crate::startup::disabled;
 use crate::state::acl::{self, File};
 use crate::state::config::Config;
@@ -175,11 +176,9 @@ impl Effective {
     }
 }
 
-impl crate::node::server::Server {
-    /// The settings in effect now.
-    pub fn effective(&self) -> Effective {
-        Effective::of(self.config())
-    }
+/// The settings in effect now.
+pub fn effective(server: &Server) -> Effective {
+    Effective::of(server.config())
 }
 
 /// Validates a parameter whose syntax only the server knows; see [`ferric_config::conf::Check`].
@@ -202,7 +201,6 @@ mod tests {
     use ferric_test_support::TempDir;
 
     use super::*;
-    use crate::node::server::Server;
 
     fn start(variables: &[(&str, &str)]) -> Result<Effective, String> {
         let all = [("DATA_DIR", "/none")].iter().chain(variables);
@@ -243,7 +241,7 @@ mod tests {
         std::fs::write(dir.path().join(sidecars::USERS), users).expect("written");
         let mut options = Options::new(dir.path(), Arc::new(PosixIo));
         options.segment_size = 1 << 20;
-        let server = Server::open(options, ServerOptions::default()).expect("opened");
+        let server = crate::open(options, ServerOptions::default()).expect("opened");
         server.engine().close().expect("closed");
         dir
     }

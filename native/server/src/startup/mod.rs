@@ -33,72 +33,68 @@ use crate::state::archive::Archiving;
 use crate::state::config::Config;
 use crate::state::sidecars;
 
-impl Server {
-    /// Opens a store and a server on it. Overrides the options in `engine` that describe values and
-    /// keys.
-    ///
-    /// # Errors
-    /// See [`OpenError`].
-    pub fn open(mut engine: Options, options: ServerOptions) -> Result<Server, OpenError> {
-        let options = ServerOptions { durability: engine.durability, ..options };
-        let disabled = disabled(&options.disabled_commands).map_err(OpenError::Config)?;
-        let data_dir: PathBuf = sidecar(&engine, &options, "").components().collect();
-        let archiving = Archiving::configure(&options, Arc::clone(&engine.io), &data_dir)
-            .map_err(OpenError::Config)?;
-        let users = sidecar(&engine, &options, sidecars::USERS);
-        let file = |name| File::new(Arc::clone(&engine.io), sidecar(&engine, &options, name));
-        let files = (file(sidecars::SETTINGS), file(sidecars::STARTUP));
-        let read_config =
-            || Config::read(&options, users.clone(), &files.0).map_err(OpenError::Config);
-        // A restore changes the directory and the archive's owner, and may bring other files.
-        if archiving.as_ref().is_some_and(|it| it.restores)
-            && options.acl_file.as_ref() != Some(&users)
-        {
-            read_config()?;
-        }
-        archive::before_opening(archiving.as_ref(), &engine, &data_dir)
-            .map_err(OpenError::Config)?;
-        let config = read_config()?;
-        let acl = Arc::clone(config.acl());
-        archiving.iter().for_each(|archiving| archiving.prepare(&mut engine));
-        let is_single = engine.replication.is_none();
-        let observer = KeyspaceObserver::new(config);
-        measure_runtime();
-        let seams = seams();
-        let (engine, search) = open_engine(engine, &observer, &files.0, seams.run_indexer)?;
-        let node = Node::new(observer, acl, disabled, files, archiving, seams);
-        let server = Server::new(Arc::new(node), engine, Opening::new(0, Some(search)));
-        let recovered = recover(server.config(), server.engine()).map_err(OpenError::Config)?;
-        server.restore_functions()?;
-        recovered.finish(server.acl().file()).map_err(OpenError::Config)?;
-        remove_unfinished_exports(&server);
-        check_saves(&server);
-        if is_single {
-            // Before the catalog goes, and before the first snapshot, so that every restore has the
-            // users.
-            record_at_start(&server);
-            discard_catalog(&server);
-            warn_if_replicas_are_required(&server);
-            server.acl().warn_of_open_access();
-        }
-        start_archiving(&server).map_err(OpenError::Config)?;
-        if is_single {
-            open_group_alone(&server).map_err(OpenError::Config)?;
-        }
-        Ok(server)
+/// Opens a store and a server on it. Overrides the options in `engine` that describe values and
+/// keys.
+///
+/// # Errors
+/// See [`OpenError`].
+pub fn open(mut engine: Options, options: ServerOptions) -> Result<Server, OpenError> {
+    let options = ServerOptions { durability: engine.durability, ..options };
+    let disabled = disabled(&options.disabled_commands).map_err(OpenError::Config)?;
+    let data_dir: PathBuf = sidecar(&engine, &options, "").components().collect();
+    let archiving = Archiving::configure(&options, Arc::clone(&engine.io), &data_dir)
+        .map_err(OpenError::Config)?;
+    let users = sidecar(&engine, &options, sidecars::USERS);
+    let file = |name| File::new(Arc::clone(&engine.io), sidecar(&engine, &options, name));
+    let files = (file(sidecars::SETTINGS), file(sidecars::STARTUP));
+    let read_config = || Config::read(&options, users.clone(), &files.0).map_err(OpenError::Config);
+    // A restore changes the directory and the archive's owner, and may bring other files.
+    if archiving.as_ref().is_some_and(|it| it.restores) && options.acl_file.as_ref() != Some(&users)
+    {
+        read_config()?;
     }
+    archive::before_opening(archiving.as_ref(), &engine, &data_dir).map_err(OpenError::Config)?;
+    let config = read_config()?;
+    let acl = Arc::clone(config.acl());
+    archiving.iter().for_each(|archiving| archiving.prepare(&mut engine));
+    let is_single = engine.replication.is_none();
+    let observer = KeyspaceObserver::new(config);
+    measure_runtime();
+    let seams = seams();
+    let (engine, search) = open_engine(engine, &observer, &files.0, seams.run_indexer)?;
+    let node = Node::new(observer, acl, disabled, files, archiving, seams);
+    let server = Server::new(Arc::new(node), engine, Opening::new(0, Some(search)));
+    let recovered = recover(server.config(), server.engine()).map_err(OpenError::Config)?;
+    server.restore_functions()?;
+    recovered.finish(server.acl().file()).map_err(OpenError::Config)?;
+    remove_unfinished_exports(&server);
+    check_saves(&server);
+    if is_single {
+        // Before the catalog goes, and before the first snapshot, so that every restore has the
+        // users.
+        record_at_start(&server);
+        discard_catalog(&server);
+        warn_if_replicas_are_required(&server);
+        server.acl().warn_of_open_access();
+    }
+    start_archiving(&server).map_err(OpenError::Config)?;
+    if is_single {
+        open_group_alone(&server).map_err(OpenError::Config)?;
+    }
+    Ok(server)
+}
 
-    /// Reloads the state outside the databases, which another leader may have changed.
-    ///
-    /// # Errors
-    /// The function libraries, the group's slots, or the users and settings cannot be loaded.
-    pub fn begin_leading(&self) -> Result<(), String> {
-        self.opening().has_led.store(true, SeqCst);
-        let catalog = lead_group(self).and(lead_catalog(self)).and(copy_catalog_after_outage(self));
-        self.field_expiry().request_scan();
-        let functions = self.restore_functions().map_err(|error| error.to_string());
-        functions.and_then(|()| copy_libraries_after_outage(self)).and(catalog)
-    }
+/// Reloads the state outside the databases, which another leader may have changed.
+///
+/// # Errors
+/// The function libraries, the group's slots, or the users and settings cannot be loaded.
+pub fn begin_leading(server: &Server) -> Result<(), String> {
+    server.opening().has_led.store(true, SeqCst);
+    let catalog =
+        lead_group(server).and(lead_catalog(server)).and(copy_catalog_after_outage(server));
+    server.field_expiry().request_scan();
+    let functions = server.restore_functions().map_err(|error| error.to_string());
+    functions.and_then(|()| copy_libraries_after_outage(server)).and(catalog)
 }
 
 fn seams() -> Seams {

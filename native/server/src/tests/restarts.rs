@@ -11,7 +11,6 @@ use ferric_engine::io::{Io, PosixIo};
 use ferric_test_support::TempDir;
 
 use crate::base::options::ServerOptions;
-use crate::node::server::Server;
 use crate::state::acl::{DEFAULT, File};
 use crate::state::sidecars::{SETTINGS, USERS};
 use crate::testing::Fixture;
@@ -135,7 +134,7 @@ fn a_file_that_is_cut_short_at_any_byte_opens_nothing() {
         for len in 0..whole.len() {
             let disk = fixture.disk.snapshot();
             file(&disk, name).write(&whole.as_bytes()[..len]).expect("written");
-            match Server::open(Options::new("store", Arc::new(disk)), options.clone()) {
+            match crate::open(Options::new("store", Arc::new(disk)), options.clone()) {
                 Ok(server) => assert!(server.needs_login(), "{name} with {len} bytes"),
                 Err(error) => assert!(len > 0 && error.to_string().contains(name), "{error}"),
             }
@@ -239,7 +238,7 @@ fn an_empty_value_is_rewritten() {
 fn a_start_that_is_refused_for_its_files_creates_no_store() {
     for name in [SETTINGS, USERS] {
         let disk = disk_with(&[(name, "nonsense")]);
-        assert!(Server::open(Options::new("store", Arc::new(disk.clone())), plain()).is_err());
+        assert!(crate::open(Options::new("store", Arc::new(disk.clone())), plain()).is_err());
         assert_eq!(disk.file_names().len(), 1);
     }
 }
@@ -279,7 +278,7 @@ fn users_that_are_cut_within_a_line_do_not_replace_their_copy() {
     fixture.server.engine().close().expect("closed");
     let disk = fixture.disk.snapshot();
     file(&disk, USERS).write(b"user default on").expect("written");
-    let refusal = Server::open(Options::new("store", Arc::new(disk.clone())), plain()).err();
+    let refusal = crate::open(Options::new("store", Arc::new(disk.clone())), plain()).err();
     assert!(refusal.expect("refused").to_string().contains("cut short"));
     let disk = disk.snapshot();
     disk.remove(file(&disk, USERS).path()).expect("removed");

@@ -120,7 +120,7 @@ impl Process {
         let term = end.frames.last().map_or(end.before.1, |frame| frame.term);
         process.engine().lead(term.max(1) + 1).expect("the node leads");
         assert!(process.sync());
-        process.server.begin_leading().expect("the node leads");
+        ferric_server::begin_leading(&process.server).expect("the node leads");
         Ok(process)
     }
 
@@ -137,7 +137,7 @@ impl Process {
             parameters: vec![("page-size".into(), settings.page_bytes.to_string())],
             ..ServerOptions::default()
         };
-        let server = Server::open(engine, options)?;
+        let server = ferric_server::open(engine, options)?;
         archiving.iter().for_each(|it| it.archiver.attach(server.engine()));
         let peer = Peer {
             address: "127.0.0.1:5555".into(),

@@ -24,7 +24,7 @@ fn server() -> (Server, Session) {
     let mut options = Options::new("store", Arc::new(SimIo::new()));
     (options.shards, options.durability) = (2, durability);
     (options.segment_size, options.writes_zeros) = (1 << 22, false);
-    let server = Server::open(options, settings).expect("a new store");
+    let server = ferric_server::open(options, settings).expect("a new store");
     let (address, local) = ("127.0.0.1:1".to_owned(), "127.0.0.1:2".to_owned());
     let peer = Peer { address, local, transport: Transport::Tcp, loopback: true };
     let session = server.connect(peer).expect("accepted");

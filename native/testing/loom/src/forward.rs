@@ -2,7 +2,7 @@
 
 use crate::base::sync as atomic;
 
-#[path = "../../../server/src/state/forward/fence.rs"]
+#[path = "../../../state/src/state/forward/fence.rs"]
 pub(crate) mod fence;
-#[path = "../../../server/src/state/forward/mark_changes.rs"]
+#[path = "../../../state/src/state/forward/mark_changes.rs"]
 pub(crate) mod mark_changes;

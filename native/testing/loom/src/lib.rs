@@ -6,7 +6,7 @@
 #![allow(dead_code, unused_imports)]
 
 mod base;
-#[path = "../../../server/src/node/forward/calls.rs"]
+#[path = "../../../executor/src/node/forward/calls.rs"]
 mod calls;
 pub mod fence_models;
 mod format;

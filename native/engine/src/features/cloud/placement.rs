@@ -95,9 +95,7 @@ impl Cloud {
             list.push(Candidate { state, file, bytes });
         }
         for list in [&mut placement.merged, &mut placement.log, &mut placement.remote] {
-            sort_by_key(list, |it| {
-                (heat(&it.state), it.state.summary.map(|it| it.max_sequence))
-            });
+            sort_by_key(list, |it| (heat(&it.state), it.state.summary.map(|it| it.max_sequence)));
         }
         if placement.limit > 0 {
             let over = placement.local.saturating_sub(placement.level(TARGET));

@@ -174,7 +174,7 @@ fn users_survive_a_restart_when_they_are_saved() {
     fixture.run("ACL SETUSER eve");
     let disk = fixture.disk.clone();
     fixture.server.engine().close().expect("closed");
-    let open = |options| Server::open(Options::new("store", Arc::new(disk.clone())), options);
+    let open = |options| crate::open(Options::new("store", Arc::new(disk.clone())), options);
     let server = open(ServerOptions::default()).expect("a good file");
     let mut session = server.connect(local_peer(1)).expect("accepted");
     assert_eq!(run(&server, &mut session, "ACL LIST"), listed);
@@ -348,7 +348,7 @@ fn disabled_commands_do_not_exist() {
         disabled_commands: vec!["get".to_owned(), "nosuch".to_owned()],
         ..ServerOptions::default()
     };
-    let error = Server::open(Options::new("store", Arc::new(SimIo::new())), options).err();
+    let error = crate::open(Options::new("store", Arc::new(SimIo::new())), options).err();
     let error = error.expect("refused").to_string();
     assert_eq!(error, "cannot disable \"nosuch\": there is no such command");
 }

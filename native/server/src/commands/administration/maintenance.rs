@@ -239,7 +239,6 @@ pub(crate) mod tests {
 
     use crate::base::options::ServerOptions;
     use crate::base::progress::Next;
-    use crate::node::server::Server;
     use crate::testing::{Fixture, encode, local_peer};
 
     /// Runs a command that may wait for a job.
@@ -298,7 +297,7 @@ pub(crate) mod tests {
         assert_eq!(run(&mut fixture, &[b"FERRICSTORE.BACKUP", b"/copy"]), "+OK\r\n");
         let mut options = Options::new("/copy", Arc::new(fixture.disk.clone()));
         (options.shards, options.segment_size) = (3, 1 << 20);
-        let server = Server::open(options, ServerOptions::default()).expect("it opens");
+        let server = crate::open(options, ServerOptions::default()).expect("it opens");
         let mut session = server.connect(local_peer(1)).expect("accepted");
         let mut out = Vec::new();
         for args in [&[&b"AUTH"[..], b"bob", b"secret"][..], &[b"CONFIG", b"GET", b"timeout"]] {

@@ -11,6 +11,7 @@ use ferric_values::pattern::{self, is_option};
 
 use super::{archive, check_available, events};
 use crate::base::clock::steady_ms;
+use crate::commands::feed::parse_cursor;
 use crate::node::context::{
     Args, BlockRequest, Caller, Context, Fault, Handlers, Outcome, Rerun, TimeoutReply,
 };
@@ -81,7 +82,7 @@ fn changes(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let server = ctx.caller.server;
     check_available(server)?;
     ctx.bound(options.pattern.map_or(0, <[u8]>::len), MAX_QUICK_PATTERN)?;
-    let (cursor, routes) = (Cursor::of_argument(ctx, args[1])?, server.groups().routes.load_full());
+    let (cursor, routes) = (parse_cursor(ctx, args[1])?, server.groups().routes.load_full());
     options.coverage = Coverage::read(ctx.access, &routes.record, cursor.position.next_frame())?;
     // Also lease the starting position: the client retries from it if the reply is lost.
     server.feed().lease(ctx.access, cursor.position.address());

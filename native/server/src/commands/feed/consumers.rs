@@ -5,6 +5,7 @@ use ferric_commands::families::help;
 use ferric_engine::feed::FeedError;
 
 use super::check_available;
+use crate::commands::feed::parse_cursor;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::feed::consumers::{Consumer, KEY, UNREADABLE, load, read_as, store};
 use crate::state::feed::cursor::{Cursor, Signer, fault_of};
@@ -29,7 +30,7 @@ fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         return Err(Fault::error("ERR a consumer's name must have 1 to 128 bytes"));
     }
     check_available(server)?;
-    let Cursor { position, owes_sync, .. } = Cursor::of_argument(ctx, args[3])?;
+    let Cursor { position, owes_sync, .. } = parse_cursor(ctx, args[3])?;
     // A reader moves a cursor whose frame has been compacted to a position that can be pinned.
     let position = match server.engine().read_changes(position.clone(), None, ctx.long) {
         Ok(reader) => reader.position().clone(),

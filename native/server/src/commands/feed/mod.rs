@@ -26,23 +26,20 @@ fn check_available(server: &Server) -> Outcome {
     ))
 }
 
-impl Cursor {
-    /// Parses and verifies a cursor argument.
-    ///
-    /// # Errors
-    /// The cursor is not from this store's history, or finding the end of the log would block.
-    pub(super) fn of_argument(ctx: &Context<'_, '_>, text: &[u8]) -> Result<Cursor, Fault> {
-        let server = ctx.caller.server;
-        let (signer, engine) = (Signer::of(server.engine()), server.engine());
-        if text == NOW {
-            // Writes that have been acknowledged are before the cursor, even if not yet synced.
-            let is_async =
-                server.config().is_async() || !server.config().async_databases().is_empty();
-            let after = if is_async { engine.written() } else { 0 };
-            let position = engine.feed_position(after, ctx.long).map_err(fault_of)?;
-            return Ok(Cursor { timeline: signer.timeline, owes_sync: false, position });
-        }
-        ctx.bound(text.len(), 16 << 10)?;
-        signer.verify(text)
+/// Parses and verifies a cursor argument.
+///
+/// # Errors
+/// The cursor is not from this store's history, or finding the end of the log would block.
+pub(super) fn parse_cursor(ctx: &Context<'_, '_>, text: &[u8]) -> Result<Cursor, Fault> {
+    let server = ctx.caller.server;
+    let (signer, engine) = (Signer::of(server.engine()), server.engine());
+    if text == NOW {
+        // Writes that have been acknowledged are before the cursor, even if not yet synced.
+        let is_async = server.config().is_async() || !server.config().async_databases().is_empty();
+        let after = if is_async { engine.written() } else { 0 };
+        let position = engine.feed_position(after, ctx.long).map_err(fault_of)?;
+        return Ok(Cursor { timeline: signer.timeline, owes_sync: false, position });
     }
+    ctx.bound(text.len(), 16 << 10)?;
+    signer.verify(text)
 }

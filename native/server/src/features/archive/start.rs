@@ -36,7 +36,7 @@ pub(crate) fn before_opening(
     let Some(archiving) = archiving else { return Ok(()) };
     // Opening the store reports a directory that cannot be listed.
     if is_interrupted || is_store(&*engine.io, &engine.dir).is_ok_and(|has_store| !has_store) {
-        archiving.check_empty(engine, data_dir)?;
+        check_empty(archiving, engine, data_dir)?;
     }
     match restore::is_interrupted(&*engine.io, data_dir) {
         true => Err(format!(
@@ -72,96 +72,97 @@ fn poll<T>(
     }
 }
 
-impl Archiving {
-    /// Whether the archive holds a store other than that of the cluster which this node is joining.
-    fn has_other_store(&self, engine: &Options) -> Result<bool, String> {
-        // An archive whose volume is not mounted would look empty.
-        if matches!(&self.location, Location::Directory(path) if !path.parent().is_none_or(Path::is_dir))
-        {
-            return Err("its parent directory does not exist; mount or create it".into());
-        }
-        let archive = self.archiver().archive().clone();
-        let of_cluster = engine.identity.filter(|_| engine.replication.is_some());
-        let found = poll(engine, OUTAGE_TIMEOUT, || {
-            let is_own = || of_cluster.map_or(Ok(false), |it| archive.belongs_to(&it.to_bytes()));
-            Ok(Some(archive.is_in_use()? && !is_own()?))
-        });
-        found.map(|found| found == Some(true))
+/// Whether the archive holds a store other than that of the cluster which this node is joining.
+fn has_other_store(archiving: &Archiving, engine: &Options) -> Result<bool, String> {
+    // An archive whose volume is not mounted would look empty.
+    if matches!(&archiving.location, Location::Directory(path) if !path.parent().is_none_or(Path::is_dir))
+    {
+        return Err("its parent directory does not exist; mount or create it".into());
     }
+    let archive = archiving.archiver().archive().clone();
+    let of_cluster = engine.identity.filter(|_| engine.replication.is_some());
+    let found = poll(engine, OUTAGE_TIMEOUT, || {
+        let is_own = || of_cluster.map_or(Ok(false), |it| archive.belongs_to(&it.to_bytes()));
+        Ok(Some(archive.is_in_use()? && !is_own()?))
+    });
+    found.map(|found| found == Some(true))
+}
 
-    fn check_empty(&self, engine: &Options, data_dir: &Path) -> Result<(), String> {
-        let (location, dir) = (&self.location, data_dir.display());
-        // It only chooses the advice, so a failed listing is not reported.
-        let has_groups = || self.archiver().archive().other_groups().is_ok_and(|it| !it.is_empty());
-        match self.has_other_store(engine) {
-            Ok(false) => {
-                // An unmounted volume is indistinguishable from a new archive.
-                if self.restores {
-                    log::warn!(
-                        "the archive {location} is empty, so this is a new store. If it should \
+fn check_empty(archiving: &Archiving, engine: &Options, data_dir: &Path) -> Result<(), String> {
+    let (location, dir) = (&archiving.location, data_dir.display());
+    // It only chooses the advice, so a failed listing is not reported.
+    let has_groups =
+        || archiving.archiver().archive().other_groups().is_ok_and(|it| !it.is_empty());
+    match has_other_store(archiving, engine) {
+        Ok(false) => {
+            // An unmounted volume is indistinguishable from a new archive.
+            if archiving.restores {
+                log::warn!(
+                    "the archive {location} is empty, so this is a new store. If it should \
                          have data, stop the server and check the location or its mount"
-                    );
-                }
-                Ok(())
+                );
             }
-            Err(why) => Err(format!(
-                "{dir} is empty, and the archive {location}, which may have its data, cannot be \
+            Ok(())
+        }
+        Err(why) => Err(format!(
+            "{dir} is empty, and the archive {location}, which may have its data, cannot be \
                  read: {why}"
-            )),
-            Ok(true) if engine.replication.is_some() && has_groups() => Err(format!(
-                "this node has no data, but the archive {location} holds a cluster of several \
+        )),
+        Ok(true) if engine.replication.is_some() && has_groups() => Err(format!(
+            "this node has no data, but the archive {location} holds a cluster of several \
                  groups. To restore a lost one, empty the data directories of its nodes only, and \
                  run `ferricstore restore --group ID {location} {dir}` on one. To start a new \
                  cluster, give it an archive of its own"
-            )),
-            Ok(true) if engine.replication.is_some() => Err(format!(
-                "this node has no data, but the archive {location} holds another store, not its \
+        )),
+        Ok(true) if engine.replication.is_some() => Err(format!(
+            "this node has no data, but the archive {location} holds another store, not its \
                  cluster's. To restore that, empty the data directories of all nodes, and run \
                  `ferricstore restore {location} {dir}` on one. To start a new cluster, give it an \
                  archive of its own"
-            )),
-            Ok(true) if self.restores => self.replace_owner(engine).map_err(|why| {
-                let hint = match why.downcast_ref() {
-                    Some(ferric_archive::Error::NotRestorable(_)) => {
-                        format!(". For more options, run `ferricstore restore {location} {dir}`")
-                    }
-                    _ => String::new(),
-                };
-                format!("cannot restore {location} to {dir}: {why}{hint}")
-            }),
-            Ok(true) => Err(format!(
-                "{dir} is empty, but the archive {location} has a store. Run `ferricstore restore \
+        )),
+        Ok(true) if archiving.restores => replace_owner(archiving, engine).map_err(|why| {
+            let hint = match why.downcast_ref() {
+                Some(ferric_archive::Error::NotRestorable(_)) => {
+                    format!(". For more options, run `ferricstore restore {location} {dir}`")
+                }
+                _ => String::new(),
+            };
+            format!("cannot restore {location} to {dir}: {why}{hint}")
+        }),
+        Ok(true) => Err(format!(
+            "{dir} is empty, but the archive {location} has a store. Run `ferricstore restore \
                  {location} {dir}` or set FERRICSTORE_ARCHIVE_RESTORE=true. To start a new store, \
                  give it an archive of its own"
-            )),
-        }
+        )),
     }
+}
 
-    /// Waits until the owner has stopped or is fenced, and restores its latest state.
-    fn replace_owner(&self, engine: &Options) -> Result<(), Box<dyn std::error::Error>> {
-        if !self.archiver().archive().other_groups()?.is_empty() {
-            return Err("it holds a cluster of several groups; use `ferricstore restore`".into());
-        }
-        let (mut coordinator, mut attempts) = (self.archiver().workers().coordinator, 0);
-        let replaced = poll(engine, OWNER_TIMEOUT, || {
-            attempts += 1;
-            if attempts == 2 {
-                log::info!("waiting until the server that writes {} has stopped", self.location);
-            }
-            Ok(coordinator.replace()?.then_some(()))
-        });
-        replaced?.ok_or(
-            "another server is still writing it. Stop that one first, or test the archive with \
-             `ferricstore restore`",
-        )?;
-        // From now on the archiver answers the challenges of other replacements.
-        self.archiver().start()?;
-        log::info!("{} is empty; restoring the archive {}", engine.dir.display(), self.location);
-        let (archive, holder) = (self.archiver().archive().clone(), self.archiver().holder());
-        let summary = restore::at_start(&archive, Target::Latest, engine, holder)?;
-        let level =
-            if summary.restored.notes.is_empty() { log::Level::Info } else { log::Level::Warn };
-        log::log!(level, "{summary}");
-        Ok(())
+/// Waits until the owner has stopped or is fenced, and restores its latest state.
+fn replace_owner(
+    archiving: &Archiving,
+    engine: &Options,
+) -> Result<(), Box<dyn std::error::Error>> {
+    if !archiving.archiver().archive().other_groups()?.is_empty() {
+        return Err("it holds a cluster of several groups; use `ferricstore restore`".into());
     }
+    let (mut coordinator, mut attempts) = (archiving.archiver().workers().coordinator, 0);
+    let replaced = poll(engine, OWNER_TIMEOUT, || {
+        attempts += 1;
+        if attempts == 2 {
+            log::info!("waiting until the server that writes {} has stopped", archiving.location);
+        }
+        Ok(coordinator.replace()?.then_some(()))
+    });
+    replaced?.ok_or(
+        "another server is still writing it. Stop that one first, or test the archive with \
+             `ferricstore restore`",
+    )?;
+    // From now on the archiver answers the challenges of other replacements.
+    archiving.archiver().start()?;
+    log::info!("{} is empty; restoring the archive {}", engine.dir.display(), archiving.location);
+    let (archive, holder) = (archiving.archiver().archive().clone(), archiving.archiver().holder());
+    let summary = restore::at_start(&archive, Target::Latest, engine, holder)?;
+    let level = if summary.restored.notes.is_empty() { log::Level::Info } else { log::Level::Warn };
+    log::log!(level, "{summary}");
+    Ok(())
 }

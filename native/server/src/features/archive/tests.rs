@@ -14,7 +14,6 @@ use ferric_test_support::{Receive, TIMEOUT, eventually};
 use super::restore::{MARKER, at_start};
 use super::{archive_of, archive_status, finish_archive, flush_archive};
 use crate::base::options::ServerOptions;
-use crate::node::server::Server;
 use crate::testing::Fixture;
 
 const DIR: &str = "/store";
@@ -55,7 +54,7 @@ fn restored(fixture: &Fixture, target: Target) -> Fixture {
 }
 
 fn refusal(disk: SimIo, options: ServerOptions) -> String {
-    Server::open(Options::new(DIR, Arc::new(disk)), options).err().expect("refused").to_string()
+    crate::open(Options::new(DIR, Arc::new(disk)), options).err().expect("refused").to_string()
 }
 
 fn create(disk: &SimIo, name: &str) {

@@ -10,9 +10,9 @@ use super::Request;
 use super::save_file::SaveFile;
 use super::transfer::Destination;
 use crate::base::clock::wall_clock_us;
+use crate::features::export::transfer::start_export_then;
 use crate::node::server::Server;
 use crate::state::export::Saved;
-use crate::state::export::queue::Transfer;
 use crate::state::export::summary::{Error, Summary};
 use crate::state::job_status::Finish;
 
@@ -41,7 +41,7 @@ pub(crate) fn start_save(server: &Server, path: &Path, finish: Finish) {
     };
     // Locked first, so that this save cannot replace, and so cancel, the next one.
     let mut latest = server.node.saving.transfer.lock();
-    match Transfer::start_then(server, Request::SNAPSHOT, destination, ended.clone()) {
+    match start_export_then(server, Request::SNAPSHOT, destination, ended.clone()) {
         Ok(transfer) => *latest = Some(transfer),
         Err(error) => ended(&Err(error)),
     }

@@ -47,42 +47,40 @@ struct Task {
     destination: Destination,
 }
 
-impl Transfer {
-    pub(crate) fn start(
-        server: &Server,
-        request: Request,
-        destination: Destination,
-    ) -> Result<Transfer, Error> {
-        Transfer::start_then(server, request, destination, |_| ())
-    }
+pub(crate) fn start_export(
+    server: &Server,
+    request: Request,
+    destination: Destination,
+) -> Result<Transfer, Error> {
+    start_export_then(server, request, destination, |_| ())
+}
 
-    /// Also calls `ended` with the outcome on the export's thread, if that could be started.
-    pub(super) fn start_then(
-        server: &Server,
-        request: Request,
-        destination: Destination,
-        ended: impl FnOnce(&Result<Summary, Error>) + Send + 'static,
-    ) -> Result<Transfer, Error> {
-        let (engine, slot) = (Arc::clone(server.engine()), take_export_slot(server)?);
-        let needs_barrier = !server.is_sole_leader();
-        let databases = server.databases();
-        let task = Task { engine, needs_barrier, databases, slot, request, destination };
-        let transfer = Transfer(Arc::default());
-        let shared = Arc::clone(&transfer.0);
-        let run = move || {
-            let outcome = catch_unwind(AssertUnwindSafe(|| task.run(&shared)));
-            let outcome = outcome.unwrap_or_else(|_| Err(Error::failed("internal error")));
-            match &outcome {
-                Ok(summary) => log::info!("exported {} keys", summary.keys),
-                Err(error) => log::warn!("an export has failed: {error}"),
-            }
-            ended(&outcome);
-            shared.push(Event::End(outcome));
-        };
-        let started = thread::Builder::named("ferric-export").spawn(run);
-        started.map_err(|error| Error::Failed(format!("cannot start a thread: {error}")))?;
-        Ok(transfer)
-    }
+/// Also calls `ended` with the outcome on the export's thread, if that could be started.
+pub(super) fn start_export_then(
+    server: &Server,
+    request: Request,
+    destination: Destination,
+    ended: impl FnOnce(&Result<Summary, Error>) + Send + 'static,
+) -> Result<Transfer, Error> {
+    let (engine, slot) = (Arc::clone(server.engine()), take_export_slot(server)?);
+    let needs_barrier = !server.is_sole_leader();
+    let databases = server.databases();
+    let task = Task { engine, needs_barrier, databases, slot, request, destination };
+    let transfer = Transfer(Arc::default());
+    let shared = Arc::clone(&transfer.0);
+    let run = move || {
+        let outcome = catch_unwind(AssertUnwindSafe(|| task.run(&shared)));
+        let outcome = outcome.unwrap_or_else(|_| Err(Error::failed("internal error")));
+        match &outcome {
+            Ok(summary) => log::info!("exported {} keys", summary.keys),
+            Err(error) => log::warn!("an export has failed: {error}"),
+        }
+        ended(&outcome);
+        shared.push(Event::End(outcome));
+    };
+    let started = thread::Builder::named("ferric-export").spawn(run);
+    started.map_err(|error| Error::Failed(format!("cannot start a thread: {error}")))?;
+    Ok(transfer)
 }
 
 impl Task {

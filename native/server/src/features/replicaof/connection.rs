@@ -75,101 +75,97 @@ fn read_pem(parameter: &str, path: &str) -> Result<Option<Vec<u8>>, String> {
     text.map(|text| Some(text.into())).map_err(|why| format!("cannot read {parameter}: {why}"))
 }
 
-impl Connection {
-    /// Connects to the source. Also returns the half that [`Connection::run`] reads from.
-    pub(super) fn open(
-        applier: &Applier<'_>,
-    ) -> Result<(Arc<Connection>, Box<dyn Read + Send>), End> {
-        let source = applier.source();
-        let tls = Tls::of(source, applier.store().get()?.config()).map_err(End::Broken)?;
-        let socket = connect(source, applier.position().is_standby)
-            .map_err(|why| End::Broken(format!("cannot connect: {why}")))?;
-        socket.set_nodelay(true)?;
-        socket.set_write_timeout(Some(SILENCE_TIMEOUT))?;
-        socket.set_read_timeout(Some(CONNECT_TIMEOUT))?;
-        let (reader, writer): Halves = match &tls {
-            Some(tls) => (applier.hooks.secure)(&socket, tls).map_err(End::Broken)?,
-            None => (Box::new(socket.try_clone()?), Box::new(socket.try_clone()?)),
-        };
-        socket.set_read_timeout(Some(SILENCE_TIMEOUT))?;
-        let connection = Connection {
-            socket,
-            writer: Mutex::new(writer),
-            spool: Spool::new(),
-            acks: Mutex::default(),
-            acks_changed: Condvar::new(),
-            is_draining: AtomicBool::new(false),
-        };
-        Ok((Arc::new(connection), reader))
-    }
+/// Connects to the source. Also returns the half that [`run`] reads from.
+pub(super) fn open(applier: &Applier<'_>) -> Result<(Arc<Connection>, Box<dyn Read + Send>), End> {
+    let source = applier.source();
+    let tls = Tls::of(source, applier.store().get()?.config()).map_err(End::Broken)?;
+    let socket = connect(source, applier.position().is_standby)
+        .map_err(|why| End::Broken(format!("cannot connect: {why}")))?;
+    socket.set_nodelay(true)?;
+    socket.set_write_timeout(Some(SILENCE_TIMEOUT))?;
+    socket.set_read_timeout(Some(CONNECT_TIMEOUT))?;
+    let (reader, writer): Halves = match &tls {
+        Some(tls) => (applier.hooks.secure)(&socket, tls).map_err(End::Broken)?,
+        None => (Box::new(socket.try_clone()?), Box::new(socket.try_clone()?)),
+    };
+    socket.set_read_timeout(Some(SILENCE_TIMEOUT))?;
+    let connection = Connection {
+        socket,
+        writer: Mutex::new(writer),
+        spool: Spool::new(),
+        acks: Mutex::default(),
+        acks_changed: Condvar::new(),
+        is_draining: AtomicBool::new(false),
+    };
+    Ok((Arc::new(connection), reader))
+}
 
-    /// Receives and acknowledges in the background while `consume` runs.
-    pub(super) fn run(
-        &self,
-        reader: Box<dyn Read + Send>,
-        store: &Store,
-        consume: impl FnOnce(&mut Input<'_>) -> Result<std::convert::Infallible, End>,
-    ) -> End {
-        /// Ends the threads, also after a panic.
-        struct Cancel<'c>(&'c Connection);
-        impl Drop for Cancel<'_> {
-            fn drop(&mut self) {
-                self.0.cancel();
-            }
+/// Receives and acknowledges in the background while `consume` runs.
+pub(super) fn run(
+    connection: &Connection,
+    reader: Box<dyn Read + Send>,
+    store: &Store,
+    consume: impl FnOnce(&mut Input<'_>) -> Result<std::convert::Infallible, End>,
+) -> End {
+    /// Ends the threads, also after a panic.
+    struct Cancel<'c>(&'c Connection);
+    impl Drop for Cancel<'_> {
+        fn drop(&mut self) {
+            self.0.cancel();
         }
-        let thread = |name: &str| thread::Builder::named(name);
-        let Err(end) = thread::scope(|scope| {
-            let _cancel = Cancel(self);
-            thread("ferric-receive").spawn_scoped(scope, || self.receive(reader, store))?;
-            thread("ferric-ack").spawn_scoped(scope, || self.send_acks(store))?;
-            consume(&mut Input::new(&self.spool))
-        });
-        end
     }
+    let thread = |name: &str| thread::Builder::named(name);
+    let Err(end) = thread::scope(|scope| {
+        let _cancel = Cancel(connection);
+        thread("ferric-receive").spawn_scoped(scope, || receive(connection, reader, store))?;
+        thread("ferric-ack").spawn_scoped(scope, || send_acks(connection, store))?;
+        consume(&mut Input::new(&connection.spool))
+    });
+    end
+}
 
-    pub(super) fn send<W: AsRef<[u8]>>(&self, args: &[W]) -> io::Result<()> {
-        self.writer.lock().write_all(&encode(args))
-    }
+pub(super) fn send<W: AsRef<[u8]>>(connection: &Connection, args: &[W]) -> io::Result<()> {
+    connection.writer.lock().write_all(&encode(args))
+}
 
-    fn receive(&self, mut reader: Box<dyn Read + Send>, store: &Store) {
-        let mut writer = Writer::new(&self.spool, store.directory.clone());
-        let mut buffer = vec![0; READ_SIZE];
-        let reason = loop {
-            match reader.read(&mut buffer) {
-                Ok(0) => break "the source has closed the connection".to_owned(),
-                Ok(count) if writer.push(&buffer[..count], || store.usable_bytes()) => {}
-                Ok(_) => return,
-                Err(error) => match error.kind() {
-                    ErrorKind::Interrupted => {}
-                    ErrorKind::WouldBlock | ErrorKind::TimedOut => {
-                        let silent_s = self.spool.idle().as_secs();
-                        break format!("the source has been silent for {silent_s}s");
-                    }
-                    _ => break format!("the connection has failed: {error}"),
-                },
-            }
-        };
-        self.spool.end(reason);
-    }
+fn receive(connection: &Connection, mut reader: Box<dyn Read + Send>, store: &Store) {
+    let mut writer = Writer::new(&connection.spool, store.directory.clone());
+    let mut buffer = vec![0; READ_SIZE];
+    let reason = loop {
+        match reader.read(&mut buffer) {
+            Ok(0) => break "the source has closed the connection".to_owned(),
+            Ok(count) if writer.push(&buffer[..count], || store.usable_bytes()) => {}
+            Ok(_) => return,
+            Err(error) => match error.kind() {
+                ErrorKind::Interrupted => {}
+                ErrorKind::WouldBlock | ErrorKind::TimedOut => {
+                    let silent_s = connection.spool.idle().as_secs();
+                    break format!("the source has been silent for {silent_s}s");
+                }
+                _ => break format!("the connection has failed: {error}"),
+            },
+        }
+    };
+    connection.spool.end(reason);
+}
 
-    /// Acknowledges every commit at once, because a source whose clients are paused does not
-    /// request it. This thread also detects a closed store while the source is idle.
-    fn send_acks(&self, store: &Store) {
-        let mut sent = None;
-        loop {
-            let mut acks = self.acks.lock();
-            let is_idle = |acks: &mut Acks| acks.offset == sent && !acks.is_cancelled;
-            self.acks_changed.wait_while_for(&mut acks, is_idle, ACK_INTERVAL);
-            sent = acks.offset;
-            let is_cancelled = acks.is_cancelled;
-            drop(acks);
-            if is_cancelled || store.get().is_err() {
-                return self.cancel();
-            }
-            if let Some(offset) = sent.map(|offset| offset.to_string()) {
-                // The receiving thread reports a broken connection. FACK is for WAITAOF.
-                let _ = self.send(&["REPLCONF", "ACK", &offset, "FACK", &offset]);
-            }
+/// Acknowledges every commit at once, because a source whose clients are paused does not
+/// request it. This thread also detects a closed store while the source is idle.
+fn send_acks(connection: &Connection, store: &Store) {
+    let mut sent = None;
+    loop {
+        let mut acks = connection.acks.lock();
+        let is_idle = |acks: &mut Acks| acks.offset == sent && !acks.is_cancelled;
+        connection.acks_changed.wait_while_for(&mut acks, is_idle, ACK_INTERVAL);
+        sent = acks.offset;
+        let is_cancelled = acks.is_cancelled;
+        drop(acks);
+        if is_cancelled || store.get().is_err() {
+            return connection.cancel();
+        }
+        if let Some(offset) = sent.map(|offset| offset.to_string()) {
+            // The receiving thread reports a broken connection. FACK is for WAITAOF.
+            let _ = send(connection, &["REPLCONF", "ACK", &offset, "FACK", &offset]);
         }
     }
 }

@@ -41,7 +41,7 @@ pub(super) fn run(
     let user = source.user.clone().unwrap_or(user);
     let password = source.password.clone().unwrap_or(password);
     let mut ask = |args: &[&[u8]]| {
-        connection.send(args)?;
+        super::connection::send(connection, args)?;
         reply(input)
     };
     if !password.is_empty() || !user.is_empty() {

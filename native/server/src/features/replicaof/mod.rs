@@ -34,7 +34,6 @@ use ferric_runtime::thread;
 use crate::node::context::Fault;
 use crate::node::opening::Current;
 use crate::node::server::Server;
-use crate::state::replicaof::connection::Connection;
 use crate::state::replicaof::records::{Keys, Link, Position, Records, Source};
 use crate::state::replicaof::{State, shown};
 use apply::Applier;
@@ -142,13 +141,13 @@ fn attempt(mut applier: Applier<'_>, state: &State) -> bool {
 }
 
 fn follow(applier: &mut Applier<'_>, state: &State) -> End {
-    let (connection, reader) = match Connection::open(applier) {
+    let (connection, reader) = match connection::open(applier) {
         Ok(opened) => opened,
         Err(end) => return end,
     };
     state.view.lock().connection = Some(Arc::clone(&connection));
     let store = applier.store().clone();
-    connection.run(reader, &store, |input| {
+    connection::run(&connection, reader, &store, |input| {
         applier.store().get()?;
         let (sync, standby) = handshake::run(applier, &connection, input)?;
         if let Some(sync) = sync {

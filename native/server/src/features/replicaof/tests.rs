@@ -57,7 +57,7 @@ impl Rig {
 
     fn open_with(options: Options, disk: SimIo, listener: TcpListener) -> Rig {
         let settings = ServerOptions { tuning: LOW_LIMITS, ..ServerOptions::default() };
-        let server = Arc::new(Server::open(options, settings).expect("it opens"));
+        let server = Arc::new(crate::open(options, settings).expect("it opens"));
         let hooks = Hooks { secure: |_, _| Err("no TLS".into()), woken: Box::new(|| ()) };
         run_migrations(&server, hooks).expect("a thread");
         Rig { server, disk, listener }

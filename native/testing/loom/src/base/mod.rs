@@ -1,7 +1,7 @@
 pub(crate) mod deferred_free;
 #[path = "../../../../engine/src/base/prefetch.rs"]
 pub(crate) mod prefetch;
-#[path = "../../../../server/src/base/sparse.rs"]
+#[path = "../../../../state/src/base/sparse.rs"]
 pub(crate) mod sparse;
 pub(crate) mod striped;
 pub(crate) mod sync;

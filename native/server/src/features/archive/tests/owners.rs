@@ -85,7 +85,7 @@ fn an_empty_node_starts_only_on_an_archive_of_its_own_cluster() {
         let mut engine = Options::new(DIR, Arc::new(SimIo::new()));
         (engine.identity, engine.replication) = (Some(identity), Some(Arc::new(Unconnected) as _));
         let options = ServerOptions { node: Some("a".into()), ..dir.options(false) };
-        Server::open(engine, options).map(drop).map_err(|error| error.to_string())
+        crate::open(engine, options).map(drop).map_err(|error| error.to_string())
     };
     assert!(open(Identity::new(1, 2, 16)).is_err_and(|why| why.contains("holds another store")));
     assert_eq!(open(fixture.server.engine().identity()), Ok(()));

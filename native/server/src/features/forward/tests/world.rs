@@ -198,7 +198,7 @@ impl World {
             tuning: LOW_LIMITS,
             ..ServerOptions::default()
         };
-        let server = Server::open(self.options(&SimIo::new()), options).expect("it opens");
+        let server = crate::open(self.options(&SimIo::new()), options).expect("it opens");
         let gate =
             Lease(node, lease, Arc::clone(&self.has_read_lease), Arc::clone(&self.only_voter));
         server.set_gate(Arc::new(gate));
@@ -212,7 +212,7 @@ impl World {
         let (node, lease) = (self.servers.len(), Arc::new(AtomicUsize::new(NO_LEADER)));
         self.add_node(Arc::clone(&lease));
         self.servers[node] = self.servers[node].reopen(self.options(&disk)).expect("it opens");
-        self.servers[node].begin_leading().expect("it can lead");
+        crate::begin_leading(&self.servers[node]).expect("it can lead");
         self.group_disks.push(disk);
         lease.store(node, SeqCst);
         self.group_leases.push(lease);
@@ -359,7 +359,7 @@ impl World {
     pub(super) fn elect(&mut self, node: usize) {
         assert_eq!(self.leader.replace(node), None);
         self.servers[node] = self.servers[node].reopen(self.options(&self.disk)).expect("it opens");
-        self.servers[node].begin_leading().expect("it can lead");
+        crate::begin_leading(&self.servers[node]).expect("it can lead");
         self.commit();
         self.set_lease(true);
         self.review();

@@ -407,7 +407,7 @@ fn a_group_that_returns_has_the_current_users_before_it_serves() {
     assert!(client.run(&mut world, "ACL DELUSER shop").starts_with(SECOND_IS_DOWN));
     world.pass(200);
     assert!(world.servers[3].acl().find(b"shop").is_some());
-    world.servers[3].begin_leading().expect("it can lead");
+    crate::begin_leading(&world.servers[3]).expect("it can lead");
     assert!(world.servers[3].acl().find(b"shop").is_none());
 }
 

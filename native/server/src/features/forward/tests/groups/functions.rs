@@ -46,7 +46,7 @@ fn a_group_that_returns_has_the_current_libraries_before_it_serves() {
         world.pass(2 * TIMEOUT_MS);
         assert!(client.run(&mut world, change).starts_with(SECOND_IS_DOWN));
         world.pass(300);
-        world.servers[3].begin_leading().expect("it can lead");
+        crate::begin_leading(&world.servers[3]).expect("it can lead");
         world.set_group_lease(3, true);
         world.pass(200);
         assert_eq!(client.run(&mut world, CALL_BOTH), format!("{reply}; {reply}"));

@@ -1,0 +1,13 @@
+//! Layer 4: decodes, admits, routes and runs commands. It reaches handlers and features only
+//! through the [seams](crate::node::seams) that the server was opened with.
+
+mod async_databases;
+pub mod cold;
+pub mod executor;
+pub mod memory;
+pub mod nested;
+pub mod once;
+pub mod redirect;
+mod run;
+pub mod scripts;
+mod sentinel;

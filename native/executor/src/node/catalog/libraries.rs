@@ -1,0 +1,121 @@
+//! Function libraries in a cluster of several groups. As with [users](super::copied), commands
+//! change them in every group, and the others copy those of the first group when theirs differ.
+//!
+//! Libraries can be large, so a leader announces only their digest, and sends them on request.
+
+use std::sync::Arc;
+
+use ferric_rdb::functions;
+use ferric_runtime::{thread, time};
+
+use super::copied::{FIRST_GROUP_TIMEOUT, POLL_INTERVAL, copies_catalog};
+use super::explain;
+use crate::node::forward::router::Link;
+use crate::node::server::Server;
+use crate::state::forward::wire::Message;
+use crate::state::scripts::{Libraries, LibraryChange, stored};
+
+/// The libraries of a link's peer.
+#[derive(Default)]
+pub struct PeerLibraries {
+    /// 0 if the peer has announced none.
+    digest: u64,
+    is_requested: bool,
+    /// Kept only while they differ from this node's.
+    texts: Option<Arc<[u8]>>,
+    /// The version of this node's libraries when the upkeep last saw that digest.
+    compared_version: Option<u64>,
+}
+
+impl Link {
+    pub fn receive_libraries(&self, digest: u64, texts: &[u8]) {
+        let texts = Some(texts.into());
+        *self.libraries.lock() =
+            PeerLibraries { digest, is_requested: true, texts, compared_version: None };
+    }
+}
+
+/// The digest that this node announces while it leads. It is 0 if the store has never had a
+/// library, so that an empty one in place of the first group does not delete the others'.
+pub fn announced_libraries(server: &Server) -> u64 {
+    let libraries = server.node.scripts.current_libraries();
+    if libraries.version() == 0 { 0 } else { libraries.digest() }
+}
+
+/// Notes the digest that a peer announces, and asks for its libraries if this node may have to
+/// copy them. Returns whether it may.
+pub fn note_libraries(server: &Server, link: &Arc<Link>, digest: u64) -> bool {
+    let is_wanted = digest != 0
+        && server.node.router.first_link().is_some_and(|first| Arc::ptr_eq(&first, link))
+        && digest != server.node.scripts.current_libraries().digest()
+        && server.node.scripts.pool.check_enabled().is_ok()
+        // A migration's source decides until the takeover.
+        && !server.engine().has_source()
+        && (server.serves() || server.node.router.is_returning());
+    let mut peer = link.libraries.lock();
+    if peer.digest != digest || !is_wanted {
+        *peer = PeerLibraries { digest, ..PeerLibraries::default() };
+    }
+    if is_wanted && !std::mem::replace(&mut peer.is_requested, true) {
+        link.outbox.send(Message::GetLibraries {});
+    }
+    is_wanted
+}
+
+/// Copies the first group's libraries if neither side has changed since the previous call. A
+/// difference is otherwise likely to be a command that has not reached all groups yet.
+pub fn copy_first_libraries(server: &Server) -> Result<(), String> {
+    let Some(link) = server.node.router.first_link().filter(|_| copies_catalog(server)) else {
+        return Ok(());
+    };
+    let (own, mut peer) = (server.node.scripts.current_libraries(), link.libraries.lock());
+    let is_steady = peer.compared_version.replace(own.version()) == Some(own.version());
+    let texts = peer.texts.clone().filter(|_| is_steady && peer.digest != own.digest());
+    drop(peer);
+    texts.map_or(Ok(()), |texts| replace_libraries(server, &own, &texts))
+}
+
+/// Copies the first group's libraries before a group that was down serves again, so that it
+/// does not run functions that have been replaced meanwhile.
+pub fn copy_libraries_after_outage(server: &Server) -> Result<(), String> {
+    let (router, deadline) = (&server.node.router, time::now() + FIRST_GROUP_TIMEOUT);
+    while copies_catalog(server)
+        && router.is_returning()
+        && time::now() < deadline
+        && let Some(link) = router.first_link()
+    {
+        let digest = link.libraries.lock().digest;
+        if !note_libraries(server, &link, digest) {
+            break;
+        }
+        let texts = link.libraries.lock().texts.clone();
+        if let Some(texts) = texts {
+            return replace_libraries(server, &server.node.scripts.current_libraries(), &texts);
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
+
+/// Replaces this group's libraries by those in `texts`, unless they are no longer `own`.
+fn replace_libraries(server: &Server, own: &Libraries, texts: &[u8]) -> Result<(), String> {
+    let failed = |why: String| format!("cannot copy the function libraries: {why}");
+    let texts = functions::read(texts).map_err(|error| failed(error.to_string()))?;
+    let loaded = server.node.scripts.load_accepted(&texts);
+    let libraries = loaded.map_err(|line| failed(String::from_utf8_lossy(&line).into()))?;
+    let change = LibraryChange::Add { libraries, replace: true, clear: true };
+    let place = (server.engine().reserved_space(), server.shards());
+    let written = server.with_access(|access| {
+        if server.node.scripts.current_libraries().version() != own.version() {
+            return Ok(None);
+        }
+        stored::write(access, place, own, &change)?;
+        Ok(Some(access.depends_on()))
+    });
+    if let Some(position) = written.map_err(|fault| failed(explain(fault)))? {
+        server.node.scripts.apply(change, position);
+        server.engine().sync_soon();
+        log::info!("copied the function libraries of the first group");
+    }
+    Ok(())
+}

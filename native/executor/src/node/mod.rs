@@ -1,0 +1,25 @@
+//! Layer 3: `Server`, `Session` and the context of a command, with the operations that span several
+//! registries. Nothing here runs a command.
+
+pub mod buffers;
+pub mod catalog;
+pub mod context;
+pub mod disconnect;
+pub mod discovery;
+pub mod file_copies;
+pub mod forward;
+pub mod gate;
+pub mod groups;
+mod housekeeping;
+pub mod memory_use;
+pub mod metrics;
+pub mod min_replicas;
+pub mod observer;
+pub mod once;
+pub mod opening;
+pub mod seams;
+pub mod server;
+pub mod session;
+pub mod standby;
+mod tracking;
+mod uncommitted;

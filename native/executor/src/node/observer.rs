@@ -1,0 +1,208 @@
+//! Receives the engine's key changes and passes them on to clients.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ferric_commands::field_expiry::FieldExpiry;
+use ferric_commands::field_expiry::scan::Layout;
+use ferric_commands::notifications::{Class, EventFilter, Events};
+use ferric_engine::{Access, Change, Changed, Lsn, Observer};
+use ferric_runtime::time;
+
+use crate::node::gate::Gates;
+use crate::state::blocked::Blocked;
+use crate::state::clients::Clients;
+use crate::state::clients::pause::Pause;
+use crate::state::config::Config;
+use crate::state::feed::Feed;
+use crate::state::forward::mesh::Mesh;
+use crate::state::groups::{Groups, stored};
+use crate::state::pubsub::PubSub;
+use crate::state::search::Search;
+use crate::state::tracking::{Sending, Tracking, Written};
+use crate::state::transactions::watches::Watches;
+
+/// The time that one call of the engine's periodic task may spend on expired hash fields.
+const FIELD_EXPIRY_TIME: Duration = Duration::from_millis(25);
+/// The same for finding the hashes whose fields expire.
+const FIELD_SCAN_TIME: Duration = Duration::from_millis(10);
+
+/// Notifies watching, blocked, tracking and subscribed clients of the engine's changes.
+#[derive(Clone)]
+pub struct KeyspaceObserver {
+    pub config: Arc<Config>,
+    pub clients: Arc<Clients>,
+    pub watches: Arc<Watches>,
+    pub blocked: Arc<Blocked>,
+    pub pubsub: Arc<PubSub>,
+    pub tracking: Arc<Tracking>,
+    pub mesh: Arc<Mesh>,
+    pub gates: Gates,
+    pub groups: Arc<Groups>,
+    pub feed: Arc<Feed>,
+    pub pause: Arc<Pause>,
+    pub field_expiry: Arc<FieldExpiry>,
+    /// Each opening of the store has its own.
+    pub search: Arc<Search>,
+}
+
+impl KeyspaceObserver {
+    pub fn new(config: Config) -> KeyspaceObserver {
+        let (clients, mesh) = Default::default();
+        KeyspaceObserver {
+            config: Arc::new(config),
+            tracking: Arc::new(Tracking::new(&clients, &mesh)),
+            clients,
+            watches: Arc::default(),
+            blocked: Arc::default(),
+            pubsub: Arc::new(PubSub::new(&mesh)),
+            mesh,
+            gates: Gates::default(),
+            groups: Arc::default(),
+            feed: Arc::default(),
+            pause: Arc::default(),
+            field_expiry: Arc::default(),
+            search: Arc::default(),
+        }
+    }
+
+    /// Removes expired hash fields in the background, and then evicts keys if the data exceeds
+    /// `maxmemory` or the search indexes are full.
+    pub(crate) fn expire_and_evict(&self, access: &mut Access<'_>, layout: Layout) {
+        let began = time::now();
+        while self.gates.serves()
+            && self.field_expiry.scan_some(access, layout)
+            && time::since(began) < FIELD_SCAN_TIME
+        {}
+        let (events, began) = (Events::new(self.config.events()), time::now());
+        while self.gates.serves()
+            && self.field_expiry.remove_overdue(access, layout.shards, &events)
+            && time::since(began) < FIELD_EXPIRY_TIME
+        {}
+        self.config.eviction().in_background(access, &events);
+        if self.gates.serves() && self.search.needs_eviction(self.config.eviction()) {
+            self.search.evict(access, self.config.eviction(), &events);
+        }
+        let changed = access.take_changed();
+        if !changed.is_empty() || !events.is_empty() {
+            self.notify(&events, &changed);
+        }
+    }
+
+    /// Whether any client may be interested in a change.
+    #[inline]
+    fn is_observed(&self) -> bool {
+        self.config.events().are_any()
+            || self.watches.are_any()
+            || self.blocked.len() > 0
+            || self.tracking.is_wanted()
+    }
+
+    /// [`Observer::changed`] while there are search indexes, and for a hash's last fields.
+    #[inline(never)]
+    fn index_and_report(&self, space: u16, key: &[u8], change: Change) -> bool {
+        if change == Change::Emptied {
+            self.field_expiry.note_emptied(space, key);
+        }
+        if self.search.is_active() {
+            self.search.changed(space, key);
+        }
+        self.is_observed() && self.report(space, key, change)
+    }
+
+    /// See [`Observer::changed`]. Not inlined, so that an unobserved write saves no registers.
+    #[inline(never)]
+    fn report(&self, space: u16, key: &[u8], change: Change) -> bool {
+        let is_published = has_event(self.config.events(), change);
+        if change == Change::Tended {
+            return self.blocked.waits_for(space, key);
+        }
+        // A watch checks its key for expiry, so it needs no notification.
+        if !matches!(change, Change::Expired | Change::Emptied) {
+            self.watches.changed(space, key);
+        }
+        is_published || self.blocked.waits_for(space, key) || self.tracking.concerns(key)
+    }
+
+    /// Notifies clients of key changes that no client caused.
+    fn notify(&self, events: &Events<'_>, changed: &[Changed]) {
+        // Every replica drops expired keys, but only the leader notifies clients.
+        if !self.gates.serves() {
+            return;
+        }
+        let sending = Sending::now(&self.config);
+        events.send(changed, &mut |post| {
+            if !self.groups.hides(post) {
+                self.pubsub.publish(post, sending.limit, || sending.now_ms);
+            }
+        });
+        let written = changed.iter().map(|gone| Written { key: &gone.key, by: None, known: false });
+        let written: Vec<_> = written.collect();
+        self.tracking.invalidate(&written, sending);
+        changed.iter().for_each(|gone| self.blocked.gone(gone.space, &gone.key));
+    }
+}
+
+impl Observer for KeyspaceObserver {
+    fn changed(&self, space: u16, key: &[u8], change: Change) -> bool {
+        if self.search.is_active() || change == Change::Emptied {
+            return self.index_and_report(space, key, change);
+        }
+        self.is_observed() && self.report(space, key, change)
+    }
+
+    fn replicated(&self, space: u16, key: &[u8]) {
+        self.search.replicated(space, key);
+    }
+
+    fn rearranged(&self, after: &[Option<u16>], has_key: &dyn Fn(u16, &[u8]) -> bool) {
+        self.watches.rearranged(after, has_key);
+        self.blocked.rearranged(after, has_key);
+        self.search.rearranged(after);
+        if (0..).zip(after).any(|(space, before)| before.is_some_and(|before| before != space)) {
+            self.field_expiry.request_scan();
+        }
+    }
+
+    fn follows_expiry(&self, change: Change) -> bool {
+        has_event(self.config.events(), change)
+            || self.tracking.is_wanted()
+            || change == Change::Emptied && self.field_expiry.is_used()
+    }
+
+    fn can_report(&self) -> bool {
+        self.gates.serves()
+    }
+
+    fn needs_log_from(&self, access: &mut Access<'_>) -> Option<Lsn> {
+        let of_feed = self.feed.needs_log_from(access, &self.config);
+        of_feed.into_iter().chain(stored::held_log(access)).min()
+    }
+
+    fn repeats_log(&self) -> bool {
+        self.config.tunables().serves_replicas()
+    }
+
+    fn is_mirrored(&self, key: &[u8]) -> bool {
+        self.groups.is_incoming(key)
+    }
+
+    fn closing(&self) {
+        self.search.close();
+    }
+
+    fn expired(&self, keys: Vec<Changed>) {
+        self.notify(&Events::new(self.config.events()), &keys);
+    }
+}
+
+/// Whether keyspace events are enabled for a kind of change that the engine reports.
+#[inline]
+fn has_event(events: &EventFilter, change: Change) -> bool {
+    match change {
+        Change::Created => events.has(Class::New),
+        Change::Updated | Change::Tended | Change::Deleted => false,
+        Change::Expired => events.has(Class::Expired),
+        Change::Emptied => events.has(Class::Hash) || events.has(Class::Generic),
+    }
+}

@@ -1,0 +1,195 @@
+//! What a FerricStore source and its standby add to Redis's replication protocol.
+//!
+//! ```text
+//!  REPLCONF ferricstore-standby NAME   ─►  a Greeting
+//!  PSYNC ? -1                          ─►  a snapshot, then the stream
+//!  PSYNC CURSOR OFFSET                 ─►  the stream, or NOCURSOR; never a snapshot
+//! ```
+//!
+//! Each [`Message`] is the argument of `REPLCONF ferricstore-standby` in the stream, or the value
+//! of an auxiliary field of that name in the snapshot.
+
+use std::collections::BTreeMap;
+
+use ferric_commands::table::lookup;
+use ferric_engine::ReadError;
+use ferric_fields::{Reader, Writer};
+
+use crate::node::context::Fault;
+use crate::node::once;
+use crate::node::server::Server;
+use crate::state::acl::{DatabaseScope, tokens};
+use crate::state::search::definitions;
+
+/// The name of the REPLCONF option and of the auxiliary field.
+pub const OPTION: &str = "ferricstore-standby";
+/// The start of the names of standbys among the change feed's consumers.
+pub const CONSUMER_PREFIX: &str = "standby:";
+/// The reserved key with the users that were last copied, as a [`Message::Users`].
+pub const USERS_KEY: &[u8] = b"source/users";
+
+/// Whether some keys cannot be read without a login. A `default` user without a password may still
+/// be allowed little more than a health check.
+pub fn is_protected(server: &Server) -> bool {
+    let user = server.acl().default().user();
+    let get = lookup(b"get").expect("one of our commands");
+    let scope = DatabaseScope { selected: 0, count: server.databases() };
+    server.needs_login()
+        || user.has_database_rules()
+        || !user.reads_all_keys(get, &[b"GET", b"key"], scope)
+}
+
+/// Without a readable record, every user that differs counts as the standby's own, and is reported.
+pub fn copied_users(server: &Server) -> Result<Users, Fault> {
+    server.with_access(|access| {
+        let key = access.reserved_key(USERS_KEY);
+        let mut locked = access.acquire(&key)?;
+        let image = match locked.get(&key) {
+            Err(ReadError::Damaged) => None,
+            entry => entry?.map(|it| it.image()),
+        };
+        Ok(match image.as_deref().and_then(Message::decode) {
+            Some(Message::Users { users, .. }) => users,
+            _ => Users::new(),
+        })
+    })
+}
+
+/// Whether a standby has a copy of this reserved key. The others describe one store.
+pub fn is_copied(key: &[u8]) -> bool {
+    key.starts_with(once::PREFIX) || key.starts_with(tokens::KEY_PREFIX) || key == definitions::KEY
+}
+
+/// What a standby needs to know of its source before it asks for any data.
+pub struct Greeting {
+    /// Changes when the source is replaced, restored or sharded.
+    pub history: String,
+    pub databases: u16,
+    pub needs_login: bool,
+    pub is_sharded: bool,
+    pub has_source: bool,
+    /// The source's monotonic clock.
+    pub sent_ms: u64,
+}
+
+impl Greeting {
+    pub fn encode(&self) -> String {
+        let Greeting { history, databases, needs_login, is_sharded, has_source, sent_ms } = self;
+        format!("STANDBY {history} {databases} {needs_login} {is_sharded} {has_source} {sent_ms}")
+    }
+
+    pub fn decode(text: &str) -> Option<Greeting> {
+        let mut words = text.strip_prefix("STANDBY ")?.split(' ');
+        Some(Greeting {
+            history: words.next()?.into(),
+            databases: words.next()?.parse().ok()?,
+            needs_login: words.next()?.parse().ok()?,
+            is_sharded: words.next()?.parse().ok()?,
+            has_source: words.next()?.parse().ok()?,
+            sent_ms: words.next()?.parse().ok()?,
+        })
+    }
+}
+
+/// The rules of users, by name.
+pub type Users = BTreeMap<Vec<u8>, Vec<u8>>;
+
+/// The commands so far give a state that the source had. A standby commits only up to a mark.
+#[derive(Clone, Copy, Default)]
+pub struct Mark<'a> {
+    /// The change feed's cursor for that state.
+    pub cursor: &'a [u8],
+    /// The state has all writes that were committed this long ago; `u64::MAX` if that is unknown.
+    pub age_ms: u64,
+    /// The source's monotonic clock, and its wall clock.
+    pub sent_ms: u64,
+    pub wall_ms: u64,
+    /// A problem of the source that the standby's operator should know, or nothing.
+    pub warning: &'a [u8],
+}
+
+pub enum Message<'a> {
+    Mark(Mark<'a>),
+    /// The stream cannot continue without a new snapshot, for this reason.
+    Stop(&'a [u8]),
+    /// A [copied](is_copied) reserved key has this value, or none.
+    Record {
+        key: &'a [u8],
+        expiry_ms: u64,
+        value: Option<&'a [u8]>,
+    },
+    /// A delta that no command expresses, for a key of the selected database.
+    Delta {
+        key: &'a [u8],
+        kind: u8,
+        expiry_ms: u64,
+        delta: &'a [u8],
+    },
+    /// All users but `default`, of which only `needs_login` is told.
+    Users {
+        needs_login: bool,
+        users: Users,
+        /// Those that the source has copied when it was a standby, perhaps of the receiver.
+        inherited: Users,
+    },
+}
+
+impl<'a> Message<'a> {
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Writer::default();
+        match *self {
+            Message::Mark(Mark { cursor, age_ms, sent_ms, wall_ms, warning }) => {
+                out.number(b'm').bytes(cursor).number(age_ms).number(sent_ms).number(wall_ms);
+                out.bytes(warning);
+            }
+            Message::Stop(reason) => _ = out.number(b's').bytes(reason),
+            Message::Record { key, expiry_ms, value } => {
+                out.number(b'r').bytes(key).number(expiry_ms).optional(value);
+            }
+            Message::Delta { key, kind, expiry_ms, delta } => {
+                out.number(b'd').bytes(key).number(kind).number(expiry_ms).bytes(delta);
+            }
+            Message::Users { needs_login, ref users, ref inherited } => {
+                out.number(b'u').number(needs_login);
+                for users in [users, inherited] {
+                    out.list(&Vec::from_iter(users), |out, it| _ = out.bytes(it.0).bytes(it.1));
+                }
+            }
+        }
+        out.finish()
+    }
+
+    pub fn decode(bytes: &'a [u8]) -> Option<Message<'a>> {
+        let mut input = Reader(bytes);
+        Some(match input.number::<u8>()? {
+            b'm' => Message::Mark(Mark {
+                cursor: input.bytes()?,
+                age_ms: input.number()?,
+                sent_ms: input.number()?,
+                wall_ms: input.number()?,
+                warning: input.bytes()?,
+            }),
+            b's' => Message::Stop(input.bytes()?),
+            b'r' => Message::Record {
+                key: input.bytes().filter(|key| is_copied(key))?,
+                expiry_ms: input.number()?,
+                value: input.optional()?,
+            },
+            b'd' => Message::Delta {
+                key: input.bytes()?,
+                kind: input.number()?,
+                expiry_ms: input.number()?,
+                delta: input.bytes()?,
+            },
+            b'u' => {
+                let needs_login = input.flag()?;
+                let mut read = || {
+                    let list = input.list(|it| Some((it.bytes()?.to_vec(), it.bytes()?.to_vec())));
+                    list.map(Users::from_iter)
+                };
+                Message::Users { needs_login, users: read()?, inherited: read()? }
+            }
+            _ => return None,
+        })
+    }
+}

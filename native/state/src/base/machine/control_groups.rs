@@ -1,0 +1,49 @@
+//! Reads the limits of this process's control groups.
+//!
+//! Sources: proc(5), cgroups(7), and the kernel's documentation of the controllers of both versions
+//! of cgroups.
+
+use std::path::{Path, PathBuf};
+
+/// Reads a system file as text; `None` if it cannot be read.
+pub type Read<'r> = &'r dyn Fn(&Path) -> Option<String>;
+
+/// The files that hold a controller's limits.
+pub struct Controller {
+    /// In cgroups v1, also the name of the controller's directory.
+    pub name: &'static str,
+    pub files: &'static [&'static str],
+    pub files_of_v1: &'static [&'static str],
+}
+
+/// Applies `parse` to the controller's files, for the process's group and each ancestor, whose
+/// limits also apply.
+pub(crate) fn of_this_process<T>(
+    read: Read<'_>,
+    controller: &Controller,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Vec<T> {
+    let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
+    let texts = groups.lines().flat_map(|line| texts_of(read, controller, line));
+    texts.filter_map(|text| parse(&text)).collect()
+}
+
+/// Reads the controller's files for one line of `/proc/self/cgroup`: number, controllers (empty in
+/// version 2), and path.
+fn texts_of(read: Read<'_>, controller: &Controller, line: &str) -> Vec<String> {
+    let mut fields = line.splitn(3, ':').skip(1);
+    let (Some(controllers), Some(path)) = (fields.next(), fields.next()) else { return Vec::new() };
+    let (mount, files) = match controllers {
+        "" => (PathBuf::from("/sys/fs/cgroup"), controller.files),
+        _ if controllers.split(',').any(|name| name == controller.name) => {
+            (Path::new("/sys/fs/cgroup").join(controller.name), controller.files_of_v1)
+        }
+        _ => return Vec::new(),
+    };
+    // In a container the path may be the host's, while only its subtree is visible, at the mount's
+    // root.
+    let group: PathBuf = mount.join(path.trim_start_matches('/'));
+    let directories = group.ancestors().take_while(|directory| directory.starts_with(&mount));
+    let paths = directories.flat_map(|directory| files.iter().map(|file| directory.join(file)));
+    paths.filter_map(|path| read(&path)).collect()
+}

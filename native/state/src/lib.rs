@@ -1,0 +1,8 @@
+//! The server's two lowest layers: what a server and its sessions store. Only `ferric_executor` and
+//! `ferric_server` depend on this crate. The latter's README describes the layers.
+#![allow(missing_docs, reason = "most items are public only for the server's higher layers")]
+
+pub mod base;
+pub mod state;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;

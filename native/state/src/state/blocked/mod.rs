@@ -1,0 +1,386 @@
+//! Clients blocked on keys: BLPOP and similar commands.
+//!
+//! A command that finds no data registers its client under its keys while their shards are locked,
+//! so that no change is missed. A client that changes such a key runs the blocked commands in
+//! arrival order, right after its own command, and stores their replies with the waiters. If a
+//! command cannot run there (a key is only on disk), its client is woken to rerun it and keeps its
+//! queue position.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+use ferric_commands::BlockRequest;
+use ferric_commands::context::TimeoutReply;
+use ferric_commands::table::CommandEntry;
+use ferric_engine::Lsn;
+use ferric_resp::Protocol;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::Mutex;
+use ferric_values::Kind;
+
+use crate::base::clock::{steady_ms, wall_clock_us};
+use crate::base::job::Waker;
+use crate::base::key_table::KeyTable;
+use crate::base::sparse::Sparse;
+use crate::base::striped::Striped;
+use crate::state::clients::Client;
+use crate::state::transactions::Queued;
+
+/// How a wait ended.
+#[derive(Debug)]
+pub enum WakeReason {
+    /// The command ran. Its reply may be sent once the log is durable up to this position.
+    Reply(Vec<u8>, Lsn),
+    /// The timeout expired, or CLIENT UNBLOCK simulated that.
+    Timeout,
+    /// CLIENT UNBLOCK ended it with an error.
+    Error,
+    /// The command has to be run again.
+    Again,
+}
+
+/// A waiter's queue position. Lower tickets arrived earlier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Ticket {
+    /// When the wait began, in Unix microseconds, so that the next leader can keep the order.
+    pub since_us: u64,
+    /// Breaks ties: two leaders may have issued the same time.
+    client: u64,
+}
+
+/// A blocked client and its command.
+pub struct Waiter {
+    pub ticket: Ticket,
+    pub client: Arc<Client>,
+    pub db: u16,
+    pub protocol: Protocol,
+    pub command: Queued,
+    pub seed: u64,
+    /// The kind of value that it waits for.
+    pub kind: Kind,
+    /// The deadline, by [`steady_ms`]; `None` for no timeout.
+    pub deadline_ms: Option<u64>,
+    /// When the stream expires whose consumer group the client waits on, by the same clock.
+    expiry_ms: Option<u64>,
+    of_group: bool,
+    /// The reply on timeout.
+    pub timeout_reply: TimeoutReply,
+    /// The reply is suppressed (CLIENT REPLY).
+    pub silent: bool,
+    keys: Vec<Box<[u8]>>,
+    state: Mutex<State>,
+}
+
+struct State {
+    phase: Phase,
+    waker: Option<Waker>,
+}
+
+enum Phase {
+    Waiting,
+    /// A thread is running the command. `missed` records that a key changed meanwhile, and `ending`
+    /// a request to end the wait.
+    Running {
+        missed: bool,
+        ending: Option<WakeReason>,
+    },
+    Ended(Option<WakeReason>),
+}
+
+impl Waiter {
+    /// When the client's process has to wake up: the deadline or the stream's expiry.
+    pub fn alarm_ms(&self) -> Option<u64> {
+        earlier(self.deadline_ms, self.expiry_ms)
+    }
+
+    /// Whether the client waits on a consumer group, whose removal ends the wait.
+    pub fn waits_on_group(&self) -> bool {
+        self.of_group
+    }
+
+    /// Claims the right to run the command. If another thread holds it, that thread runs the
+    /// command once more.
+    pub fn claim(&self) -> bool {
+        let mut state = self.state.lock();
+        match &mut state.phase {
+            Phase::Waiting => {
+                state.phase = Phase::Running { missed: false, ending: None };
+                true
+            }
+            Phase::Running { missed, .. } => {
+                *missed = true;
+                false
+            }
+            Phase::Ended(_) => false,
+        }
+    }
+
+    /// Releases the claim after the command found no data. Returns false if it has to run once
+    /// more.
+    pub fn release(&self) -> bool {
+        let mut state = self.state.lock();
+        let Phase::Running { missed, ending } = &mut state.phase else { return true };
+        if let Some(ending) = ending.take() {
+            state.end(ending);
+            return true;
+        }
+        if std::mem::take(missed) {
+            return false;
+        }
+        state.phase = Phase::Waiting;
+        true
+    }
+
+    /// Ends the wait unless it has already ended. A run that is in progress may still serve the
+    /// client first.
+    pub fn end(&self, how: WakeReason) {
+        let mut state = self.state.lock();
+        match &mut state.phase {
+            Phase::Waiting => state.end(how),
+            Phase::Running { ending: Some(_), .. } if matches!(how, WakeReason::Again) => {}
+            Phase::Running { ending, .. } => *ending = Some(how),
+            Phase::Ended(_) => {}
+        }
+    }
+
+    /// Ends the wait. The caller holds the claim.
+    pub fn finish(&self, how: WakeReason) {
+        self.state.lock().end(how);
+    }
+
+    /// Registers `waker` to be called when the wait ends. Returns it uncalled if the wait has
+    /// already ended.
+    pub fn wait(&self, waker: Waker) -> Option<Waker> {
+        let mut state = self.state.lock();
+        if matches!(state.phase, Phase::Ended(_)) {
+            return Some(waker);
+        }
+        state.waker = Some(waker);
+        None
+    }
+
+    /// Takes the wake reason. `None` while the client is still blocked, or if already taken.
+    pub fn take_wake_reason(&self) -> Option<WakeReason> {
+        match &mut self.state.lock().phase {
+            Phase::Ended(ending) => ending.take(),
+            _ => None,
+        }
+    }
+}
+
+/// A client that is about to block.
+pub struct Waiting {
+    pub client: Arc<Client>,
+    pub db: u16,
+    pub protocol: Protocol,
+    pub seed: u64,
+    pub silent: bool,
+    /// The ticket and deadline of the earlier wait, if the command blocks again.
+    pub before: Option<(Ticket, Option<u64>)>,
+    /// See [`Ticket::since_us`], if the wait began under another leader; otherwise 0.
+    pub since_us: u64,
+}
+
+/// The earlier of two optional times.
+fn earlier(a: Option<u64>, b: Option<u64>) -> Option<u64> {
+    a.into_iter().chain(b).min()
+}
+
+impl State {
+    fn end(&mut self, how: WakeReason) {
+        self.phase = Phase::Ended(Some(how));
+        if let Some(wake) = self.waker.take() {
+            wake();
+        }
+    }
+}
+
+/// The clients blocked on one key, ordered by ticket.
+type Queue = BTreeMap<Ticket, Arc<Waiter>>;
+
+/// Blocked clients by their IDs.
+type Waiters = Mutex<HashMap<u64, Arc<Waiter>>>;
+
+/// Counts for INFO.
+#[derive(Default)]
+pub struct Statistics {
+    /// The keys that clients wait for, and those of them on which a consumer waits.
+    pub keys: usize,
+    pub keys_of_groups: usize,
+    /// The clients whose wait has a timeout.
+    pub with_timeout: usize,
+}
+
+/// The registry of blocked clients.
+#[derive(Default)]
+pub struct Blocked {
+    /// Number of blocked clients. While it is 0, writes skip the registry.
+    active: AtomicUsize,
+    /// The time of the latest ticket. Monotonic even if the wall clock steps back.
+    latest_us: AtomicU64,
+    by_key: KeyTable<Queue>,
+    /// A client's stripe stays locked while its keys are added or removed.
+    by_client: Box<Striped<Waiters>>,
+    /// Keys that a database flush or swap has added or removed, and that have not been handled yet.
+    changed: Sparse<Vec<(u16, Box<[u8]>)>>,
+}
+
+impl Blocked {
+    /// Number of blocked clients.
+    pub fn len(&self) -> usize {
+        self.active.load(Ordering::Acquire)
+    }
+
+    pub fn statistics(&self) -> Statistics {
+        let mut counts = Statistics::default();
+        if self.len() == 0 {
+            return counts;
+        }
+        self.by_key.for_each(|_, _, queue| {
+            counts.keys += 1;
+            counts.keys_of_groups += usize::from(queue.values().any(|it| it.of_group));
+        });
+        for waiters in self.by_client.all().map(Mutex::lock) {
+            counts.with_timeout += waiters.values().filter(|it| it.deadline_ms.is_some()).count();
+        }
+        counts
+    }
+
+    /// Whether a client waits for this key.
+    #[inline]
+    pub fn waits_for(&self, db: u16, key: &[u8]) -> bool {
+        self.len() > 0 && self.by_key.get(db, key, |_| ()).is_some()
+    }
+
+    /// Records that databases were swapped or flushed; see `ferric_engine::Observer`.
+    pub fn rearranged(&self, after: &[Option<u16>], has_key: &dyn Fn(u16, &[u8]) -> bool) {
+        // Removed keys matter too, for clients blocked on a consumer group.
+        self.by_key.for_each_rearranged(after, has_key, |db, key, _| {
+            self.changed.change(|changed| changed.push((db, key.into())));
+        });
+    }
+
+    /// Takes the keys that database flushes and swaps have added or removed since the last call.
+    pub fn take_changed(&self) -> Vec<(u16, Box<[u8]>)> {
+        if self.changed.is_empty() { Vec::new() } else { self.changed.change(std::mem::take) }
+    }
+
+    /// The first client after `ticket` that waits for a key.
+    pub fn next(&self, db: u16, key: &[u8], ticket: Option<Ticket>) -> Option<Arc<Waiter>> {
+        let from = ticket.map_or(Bound::Unbounded, Bound::Excluded);
+        self.by_key.get(db, key, |queue| {
+            queue.range((from, Bound::Unbounded)).next().map(|(_, waiter)| Arc::clone(waiter))
+        })?
+    }
+
+    /// Blocks a client. Also returns the milliseconds after which its process has to wake up.
+    pub fn begin(
+        &self,
+        waiting: Waiting,
+        entry: &'static CommandEntry,
+        request: BlockRequest<'_>,
+    ) -> (Arc<Waiter>, Option<u64>) {
+        let steady_ms = steady_ms();
+        let Waiting { client, db, protocol, seed, silent, before, since_us } = waiting;
+        let (ticket, deadline_ms) = before.unwrap_or_else(|| {
+            let ticket = Ticket { since_us: self.ticket_time(since_us), client: client.id };
+            let end = steady_ms.saturating_add(request.timeout_ms);
+            (ticket, (request.timeout_ms > 0).then_some(end))
+        });
+        let waiter = Arc::new(Waiter {
+            ticket,
+            client,
+            db,
+            protocol,
+            command: Queued::new(entry, request.args),
+            seed,
+            kind: request.kind,
+            deadline_ms,
+            expiry_ms: request.expires_in_ms.map(|left| steady_ms.saturating_add(left)),
+            of_group: request.of_group,
+            timeout_reply: request.timeout_reply,
+            silent,
+            keys: request.keys.iter().map(|&key| key.into()).collect(),
+            state: Mutex::new(State { phase: Phase::Waiting, waker: None }),
+        });
+        self.add(&waiter);
+        let wait_ms = waiter.alarm_ms().map(|end| end.saturating_sub(steady_ms));
+        (waiter, wait_ms)
+    }
+
+    /// The time for a ticket: `since_us` if nonzero, otherwise a time after all other tickets.
+    fn ticket_time(&self, since_us: u64) -> u64 {
+        if since_us != 0 {
+            self.latest_us.fetch_max(since_us, Ordering::AcqRel);
+            return since_us;
+        }
+        self.latest_us.fetch_max(wall_clock_us(), Ordering::AcqRel);
+        self.latest_us.fetch_add(1, Ordering::AcqRel) + 1
+    }
+
+    fn add(&self, waiter: &Arc<Waiter>) {
+        let mut waiters = self.by_client.of(waiter.client.id as usize).lock();
+        waiters.insert(waiter.client.id, Arc::clone(waiter));
+        for key in &waiter.keys {
+            self.by_key.add(waiter.db, key, |queue| {
+                queue.insert(waiter.ticket, Arc::clone(waiter));
+            });
+        }
+        self.active.fetch_add(1, Ordering::AcqRel);
+        waiter.client.set_blocked(true);
+    }
+
+    /// Unregisters a blocked client.
+    pub fn remove(&self, waiter: &Waiter) {
+        let mut waiters = self.by_client.of(waiter.client.id as usize).lock();
+        if waiters.remove(&waiter.client.id).is_none() {
+            return;
+        }
+        for key in &waiter.keys {
+            self.by_key.retain(waiter.db, key, |queue| {
+                queue.remove(&waiter.ticket);
+                !queue.is_empty()
+            });
+        }
+        self.active.fetch_sub(1, Ordering::AcqRel);
+        waiter.client.set_blocked(false);
+    }
+
+    /// A key was removed without a command: clients blocked on its consumer groups rerun their
+    /// commands.
+    pub fn gone(&self, db: u16, key: &[u8]) {
+        if !self.waits_for(db, key) {
+            return;
+        }
+        let mut ticket = None;
+        while let Some(waiter) = self.next(db, key, ticket) {
+            ticket = Some(waiter.ticket);
+            if waiter.waits_on_group() {
+                waiter.end(WakeReason::Again);
+            }
+        }
+    }
+
+    /// Called when the timer of the client's process fires.
+    pub fn timer_fired(&self, waiter: &Waiter) {
+        let is_over = waiter.deadline_ms.is_some() && waiter.alarm_ms() == waiter.deadline_ms;
+        waiter.end(if is_over { WakeReason::Timeout } else { WakeReason::Again });
+    }
+
+    /// Makes all blocked clients rerun their commands, because the leader may have changed.
+    pub fn wake_all(&self) {
+        let mut waiters = Vec::new();
+        self.by_client.all().for_each(|some| waiters.extend(some.lock().values().cloned()));
+        waiters.iter().for_each(|waiter| waiter.end(WakeReason::Again));
+    }
+
+    /// Unblocks a client. Returns false if it is not blocked.
+    pub fn end(&self, client: u64, how: WakeReason) -> bool {
+        let waiter = self.by_client.of(client as usize).lock().get(&client).cloned();
+        let Some(waiter) = waiter else { return false };
+        waiter.end(how);
+        true
+    }
+}

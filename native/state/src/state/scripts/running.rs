@@ -1,0 +1,129 @@
+//! Tracks long-running scripts, and kills them on request.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ferric_lua::Watch;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::time;
+
+use super::call::{Call, Code};
+
+/// Maximum arguments shown of the command that called a function, and maximum bytes of each.
+const MAX_ARGS: usize = 32;
+const MAX_ARG_BYTES: usize = 128;
+
+/// How a script was started, which determines the command that can kill it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// EVAL: SCRIPT KILL.
+    Script,
+    /// FCALL: FUNCTION KILL.
+    Function,
+}
+
+impl Kind {
+    /// The reply to a client that such a script blocks.
+    pub fn busy(self) -> &'static str {
+        match self {
+            Kind::Script => {
+                "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN \
+                 NOSAVE."
+            }
+            Kind::Function => {
+                "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN \
+                 NOSAVE."
+            }
+        }
+    }
+}
+
+/// The result of a request to kill a script.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kill {
+    Done,
+    /// No script is running.
+    Idle,
+    /// A script of this other kind is running.
+    Other(Kind),
+}
+
+/// A running function.
+#[derive(Clone)]
+pub struct RunningFunction {
+    pub name: String,
+    /// The command that called the function, truncated if it is long.
+    pub command: Vec<Vec<u8>>,
+    pub started: Instant,
+}
+
+struct Entry {
+    function: Option<RunningFunction>,
+    watch: Arc<Watch>,
+    kind: Kind,
+    started: Instant,
+    killed: bool,
+}
+
+/// Scripts on dirty schedulers, in the order in which they have begun.
+#[derive(Default)]
+pub struct Running(Mutex<Vec<Entry>>);
+
+impl Running {
+    /// Registers a running script, until the guard is dropped.
+    pub fn begin(&self, watch: &Arc<Watch>, call: &Call<'_>) -> Guard<'_> {
+        let (watch, started) = (Arc::clone(watch), time::now());
+        let (kind, function) = match call.code {
+            Code::Script(_) => (Kind::Script, None),
+            Code::Function(_) => (Kind::Function, Some(describe(call, started))),
+        };
+        let entry = Entry { function, watch: Arc::clone(&watch), kind, started, killed: false };
+        self.0.lock().push(entry);
+        Guard { running: self, watch }
+    }
+
+    /// The function that has run longest.
+    pub(super) fn function(&self) -> Option<RunningFunction> {
+        self.0.lock().iter().find_map(|entry| entry.function.clone())
+    }
+
+    /// Kills the longest-running script of this kind.
+    pub(super) fn kill(&self, kind: Kind) -> Kill {
+        let mut entries = self.0.lock();
+        let mut alive = entries.iter_mut().filter(|entry| !entry.killed).peekable();
+        let Some(first) = alive.peek().map(|entry| entry.kind) else { return Kill::Idle };
+        let Some(entry) = alive.find(|entry| entry.kind == kind) else { return Kill::Other(first) };
+        entry.killed = true;
+        entry.watch.kill();
+        Kill::Done
+    }
+
+    /// The kind of a script that has been running for at least `threshold`.
+    pub(super) fn busy(&self, threshold: Duration) -> Option<Kind> {
+        let entries = self.0.lock();
+        let first = entries.first()?;
+        (time::since(first.started) >= threshold).then_some(first.kind)
+    }
+}
+
+fn describe(call: &Call<'_>, started: Instant) -> RunningFunction {
+    let name = call.code.name();
+    let count = call.keys.len().to_string();
+    let head = [if call.read_only { "fcall_ro" } else { "fcall" }, &name, &count];
+    let args = head.iter().map(|arg| arg.as_bytes());
+    let args = args.chain(call.keys.iter().chain(call.arguments).copied()).take(MAX_ARGS);
+    let command = args.map(|arg| arg[..arg.len().min(MAX_ARG_BYTES)].to_vec()).collect();
+    RunningFunction { name, command, started }
+}
+
+/// Unregisters a running script on drop.
+pub struct Guard<'r> {
+    running: &'r Running,
+    watch: Arc<Watch>,
+}
+
+impl Drop for Guard<'_> {
+    fn drop(&mut self) {
+        self.running.0.lock().retain(|entry| !Arc::ptr_eq(&entry.watch, &self.watch));
+    }
+}

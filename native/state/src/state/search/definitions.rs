@@ -1,0 +1,184 @@
+//! The stored definitions of the search indexes.
+//!
+//! All of them are one value in the reserved key space, so they are logged, replicated and backed
+//! up like data. The value begins with a random version, with which a command checks in one lookup
+//! that its node has the current indexes.
+//!
+//! Aliases and dictionaries are entries of the same list, with a first argument that `FT.CREATE`
+//! would refuse. Release 0.2.0 keeps such entries, so they need no new format.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ferric_commands::{Fault, Outcome};
+use ferric_engine::{Access, Key, Locked, ReadError};
+use ferric_rdb::search::{ALIAS, DICTIONARY, listed_name};
+use ferric_runtime::random::random_u64;
+use ferric_search::Definition;
+use ferric_values::string;
+
+/// The reserved key.
+pub const KEY: &[u8] = b"search indexes";
+/// The version of a store without indexes.
+pub(super) const NO_VERSION: u64 = 0;
+pub const MAX_INDEXES: usize = 1024;
+/// The size of all definitions together.
+const MAX_BYTES: usize = 4 << 20;
+
+pub const CORRUPT: Fault =
+    Fault::error("ERR the list of search indexes is corrupt; FT.DROPINDEX with any name clears it");
+
+/// One `FT.CREATE`, or else an alias or a dictionary.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredIndex {
+    /// Random, so that it tells the index from earlier ones of the same name.
+    pub id: u64,
+    /// The database of its keys. Each has its own names.
+    pub db: u16,
+    pub name: Vec<u8>,
+    /// The arguments after the name.
+    pub arguments: Vec<Vec<u8>>,
+}
+
+impl StoredIndex {
+    pub fn new(db: u16, name: &[u8], arguments: &[Vec<u8>]) -> StoredIndex {
+        StoredIndex { id: random_u64(), db, name: name.to_vec(), arguments: arguments.to_vec() }
+    }
+
+    pub fn alias(db: u16, name: &[u8], index: &[u8]) -> StoredIndex {
+        StoredIndex::new(db, &listed_name(ALIAS, name), &[ALIAS, name, index].map(<[u8]>::to_vec))
+    }
+
+    pub fn dictionary(db: u16, name: &[u8], words: BTreeSet<Vec<u8>>) -> StoredIndex {
+        let arguments: Vec<_> = [DICTIONARY.into(), name.into()].into_iter().chain(words).collect();
+        StoredIndex::new(db, &listed_name(DICTIONARY, name), &arguments)
+    }
+
+    pub fn is_index(&self) -> bool {
+        self.named(ALIAS).or(self.named(DICTIONARY)).is_none()
+    }
+
+    /// Whether it is the index with this name.
+    pub fn is(&self, db: u16, name: &[u8]) -> bool {
+        self.db == db && self.name == name && self.is_index()
+    }
+
+    pub fn is_alias(&self, db: u16, name: &[u8]) -> bool {
+        self.db == db && self.named(ALIAS).is_some_and(|(own, _)| own == name)
+    }
+
+    /// The name and the contents of an entry of this kind.
+    fn named(&self, kind: &[u8]) -> Option<(&[u8], &[Vec<u8>])> {
+        let [first, name, contents @ ..] = &self.arguments[..] else { return None };
+        (first == kind).then_some((name, contents))
+    }
+
+    /// The name of an alias, and that of its index.
+    pub(super) fn alias_and_target(&self) -> Option<(&[u8], &[u8])> {
+        self.named(ALIAS).and_then(|(name, contents)| Some((name, &contents.first()?[..])))
+    }
+
+    /// The index of an alias.
+    pub fn target(&self) -> Option<&[u8]> {
+        self.alias_and_target().map(|(_, target)| target)
+    }
+
+    /// Its words, if it is the dictionary with this name.
+    pub fn words_of(&self, db: u16, name: &[u8]) -> Option<&[Vec<u8>]> {
+        let found = self.named(DICTIONARY).filter(|(own, _)| self.db == db && *own == name);
+        found.map(|(_, words)| words)
+    }
+
+    /// Fails for a definition that only a later release understands.
+    pub fn parse(&self) -> Result<Arc<Definition>, String> {
+        let arguments: Vec<&[u8]> = self.arguments.iter().map(Vec::as_slice).collect();
+        Definition::parse(&arguments).map(Arc::new).map_err(|error| error.to_string())
+    }
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.id.to_le_bytes());
+        out.extend_from_slice(&self.db.to_le_bytes());
+        out.extend_from_slice(&(self.arguments.len() as u32).to_le_bytes());
+        std::iter::once(&self.name).chain(&self.arguments).for_each(|it| put_bytes(out, it));
+    }
+
+    fn decode(bytes: &mut &[u8]) -> Option<StoredIndex> {
+        let id = take_u64(bytes)?;
+        let db = u16::from_le_bytes(bytes.split_off(..2)?.try_into().ok()?);
+        let count = u32::from_le_bytes(bytes.split_off(..4)?.try_into().ok()?);
+        let mut field = || take_bytes(bytes).map(<[u8]>::to_vec);
+        let (name, arguments) = (field()?, (0..count).map(|_| field()).collect::<Option<_>>()?);
+        Some(StoredIndex { id, db, name, arguments })
+    }
+}
+
+/// The index with this name, or else the one with this alias.
+pub fn resolve<'s>(stored: &'s [StoredIndex], db: u16, name: &[u8]) -> Option<&'s StoredIndex> {
+    let named = |name| stored.iter().find(|it| it.is(db, name));
+    named(name).or_else(|| named(stored.iter().find(|it| it.is_alias(db, name))?.target()?))
+}
+
+/// Appends bytes after their length.
+pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    out.extend_from_slice(&(bytes.len() as u32).to_le_bytes());
+    out.extend_from_slice(bytes);
+}
+
+/// Takes what [`put_bytes`] has appended.
+pub(super) fn take_bytes<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
+    let len = u32::from_le_bytes(bytes.split_off(..4)?.try_into().ok()?);
+    bytes.split_off(..len as usize)
+}
+
+pub(super) fn take_u64(bytes: &mut &[u8]) -> Option<u64> {
+    Some(u64::from_le_bytes(bytes.split_off(..8)?.try_into().ok()?))
+}
+
+fn fault_of(error: ReadError) -> Fault {
+    if error == ReadError::Damaged { CORRUPT } else { error.into() }
+}
+
+/// The version of the definitions. Usually takes no lock.
+pub fn version(access: &mut Access<'_>) -> Result<u64, Fault> {
+    let version = access.read(&access.reserved_key(KEY), false, |entry| {
+        entry.map_or(Some(NO_VERSION), |entry| take_u64(&mut &*entry.image()))
+    });
+    version.map_err(fault_of)?.ok_or(CORRUPT)
+}
+
+/// The version and the definitions, in the order of their creation.
+pub fn load(locked: &mut Locked<'_, '_>, key: &Key<'_>) -> Result<(u64, Vec<StoredIndex>), Fault> {
+    let Some(entry) = locked.get(key).map_err(fault_of)? else {
+        return Ok((NO_VERSION, Vec::new()));
+    };
+    let (image, mut indexes) = (entry.image(), Vec::new());
+    let mut bytes = &*image;
+    let version = take_u64(&mut bytes).ok_or(CORRUPT)?;
+    while !bytes.is_empty() {
+        indexes.push(StoredIndex::decode(&mut bytes).ok_or(CORRUPT)?);
+    }
+    Ok((version, indexes))
+}
+
+/// Like [`load`], for a caller that has not locked the key.
+pub fn read(access: &mut Access<'_>) -> Result<Vec<StoredIndex>, Fault> {
+    let key = access.reserved_key(KEY);
+    Ok(load(&mut access.acquire(&key)?, &key)?.1)
+}
+
+/// Replaces the definitions.
+pub fn store(locked: &mut Locked<'_, '_>, key: &Key<'_>, indexes: &[StoredIndex]) -> Outcome {
+    if indexes.is_empty() {
+        return Ok(locked.delete(key)?);
+    }
+    let mut bytes = random_u64().max(NO_VERSION + 1).to_le_bytes().to_vec();
+    indexes.iter().for_each(|index| index.encode(&mut bytes));
+    if indexes.len() > MAX_INDEXES || bytes.len() > MAX_BYTES {
+        let limits = format!(
+            "{MAX_INDEXES} indexes, aliases and dictionaries of {} MiB in all",
+            MAX_BYTES >> 20
+        );
+        return Err(format!("ERR a store can have {limits}; drop one first").into());
+    }
+    Ok(locked.put(key, string::meta(0), &bytes)?)
+}

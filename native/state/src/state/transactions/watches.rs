@@ -1,0 +1,189 @@
+//! WATCH: the registry of watched keys.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use ferric_commands::Args;
+use ferric_runtime::random::HashMap;
+
+use crate::base::key_table::KeyTable;
+
+/// The registry's state for a client that watches keys.
+struct Watcher {
+    changed: AtomicBool,
+    /// Deleting a key counts as a change even if it is missing. The embedded API watches a missing
+    /// key while it computes its value, which such a deletion invalidates.
+    strict: bool,
+}
+
+/// All keys that clients watch. The engine reports every change under the lock of the key's shard,
+/// so a caller that holds that lock knows whether a key has changed since it was watched.
+#[derive(Default)]
+pub struct Watches {
+    /// The number of entries; at 0, the common case, changes cost nothing.
+    active: AtomicUsize,
+    watchers: KeyTable<Vec<Arc<Watcher>>>,
+}
+
+/// The keys that one client watches, until this is dropped.
+pub struct Watch {
+    registry: Arc<Watches>,
+    watcher: Arc<Watcher>,
+    keys: Vec<WatchedKey>,
+    /// Where each is in `keys`.
+    positions: HashMap<(u16, Arc<[u8]>), usize>,
+    bytes: usize,
+}
+
+struct WatchedKey {
+    db: u16,
+    name: Arc<[u8]>,
+    /// The expiry time of the value when the key was watched; 0 if none, or if the key was missing.
+    expiry_ms: u64,
+}
+
+impl Watch {
+    /// Creates an empty watch.
+    pub fn new(registry: &Arc<Watches>, strict: bool) -> Watch {
+        Watch {
+            registry: Arc::clone(registry),
+            watcher: Arc::new(Watcher { changed: AtomicBool::new(false), strict }),
+            keys: Vec::new(),
+            positions: HashMap::default(),
+            bytes: 0,
+        }
+    }
+
+    /// Watches a key from now on.
+    pub fn add(&mut self, db: u16, name: &[u8]) {
+        if !self.positions.contains_key(&(db, name.into())) {
+            self.add_another(db, name);
+        }
+    }
+
+    /// Like `add`, for a key that is not watched yet.
+    pub fn add_another(&mut self, db: u16, name: &[u8]) {
+        self.registry.add(db, name, &self.watcher);
+        let shared: Arc<[u8]> = name.into();
+        self.positions.insert((db, Arc::clone(&shared)), self.keys.len());
+        self.keys.push(WatchedKey { db, name: shared, expiry_ms: 0 });
+        // Each name is here and in the registry.
+        self.bytes += 2 * name.len() + 3 * size_of::<WatchedKey>();
+    }
+
+    /// Memory of the keys, in bytes.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Notes when the value of the key that was added last expires; see [`Watch::set_expiry`].
+    pub fn set_last_expiry(&mut self, expiry_ms: u64) {
+        if let Some(key) = self.keys.last_mut() {
+            key.expiry_ms = expiry_ms;
+        }
+    }
+
+    /// Notes when the value of a watched key expires, in Unix milliseconds; 0 for never.
+    pub fn set_expiry(&mut self, db: u16, name: &[u8], expiry_ms: u64) {
+        if let Some(position) = self.positions.get(&(db, name.into())) {
+            self.keys[*position].expiry_ms = expiry_ms;
+        }
+    }
+
+    /// Whether a key has changed or expired. The caller must hold the locks of [`Watch::keys`].
+    pub fn is_broken(&self, now_ms: u64) -> bool {
+        let expired = |key: &WatchedKey| key.expiry_ms != 0 && now_ms > key.expiry_ms;
+        self.watcher.changed.load(Ordering::Acquire) || self.keys.iter().any(expired)
+    }
+
+    /// The keys, with their databases.
+    pub fn keys(&self) -> impl ExactSizeIterator<Item = (u16, &[u8])> {
+        self.keys.iter().map(|key| (key.db, &*key.name))
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        self.keys.iter().for_each(|key| self.registry.remove(key.db, &key.name, &self.watcher));
+    }
+}
+
+impl Watches {
+    fn add(&self, db: u16, name: &[u8], flag: &Arc<Watcher>) {
+        self.watchers.add(db, name, |watchers| watchers.push(Arc::clone(flag)));
+        self.active.fetch_add(1, Ordering::AcqRel);
+    }
+
+    fn remove(&self, db: u16, name: &[u8], flag: &Arc<Watcher>) {
+        self.watchers.retain(db, name, |watchers| {
+            watchers.retain(|other| !Arc::ptr_eq(other, flag));
+            !watchers.is_empty()
+        });
+        self.active.fetch_sub(1, Ordering::AcqRel);
+    }
+}
+
+fn mark<'w>(watchers: impl IntoIterator<Item = &'w Arc<Watcher>>) {
+    watchers.into_iter().for_each(|watcher| watcher.changed.store(true, Ordering::Release));
+}
+
+impl Watches {
+    /// A key of this database has been changed.
+    #[inline]
+    pub fn changed(&self, space: u16, key: &[u8]) {
+        if self.active.load(Ordering::Acquire) > 0 {
+            self.watchers.get(space, key, |watchers| mark(watchers));
+        }
+    }
+
+    /// Any key may have been changed.
+    pub fn break_all(&self) {
+        self.watchers.for_each(|_, _, watchers| mark(watchers));
+    }
+
+    /// The number of different keys that are watched.
+    pub fn key_count(&self) -> usize {
+        let mut count = 0;
+        self.watchers.for_each(|_, _, _| count += 1);
+        count
+    }
+
+    /// Whether any key is watched.
+    #[inline]
+    pub fn are_any(&self) -> bool {
+        self.active.load(Ordering::Acquire) > 0
+    }
+
+    /// Whether [`Watches::before_command`] acts on this command.
+    pub fn looks_at(name: &str) -> bool {
+        matches!(name, "del" | "unlink" | "getdel" | "flushdb" | "flushall")
+    }
+
+    /// Breaks the strict watches on the keys that a command is about to delete. The client's `own`
+    /// is spared, because its EXEC may have to run again.
+    #[cold]
+    pub fn before_command(&self, db: u16, name: &str, args: Args<'_>, own: Option<&Watch>) {
+        if !Watches::looks_at(name) {
+            return;
+        }
+        let applies = |watcher: &&Arc<Watcher>| {
+            watcher.strict && !own.is_some_and(|own| Arc::ptr_eq(&own.watcher, watcher))
+        };
+        if name.starts_with("flush") {
+            return self.watchers.for_each(|of, _, watchers| {
+                if name == "flushall" || of == db {
+                    mark(watchers.iter().filter(applies));
+                }
+            });
+        }
+        for key in &args[1..] {
+            self.watchers.get(db, key, |watchers| mark(watchers.iter().filter(applies)));
+        }
+    }
+
+    /// Called when databases are flushed or swapped; see `ferric_engine::Observer`. As in Redis, a
+    /// key counts as changed if it exists before or afterwards.
+    pub fn rearranged(&self, after: &[Option<u16>], has_key: &dyn Fn(u16, &[u8]) -> bool) {
+        self.watchers.for_each_rearranged(after, has_key, |_, _, watchers| mark(watchers));
+    }
+}
