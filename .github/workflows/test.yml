@@ -16,7 +16,7 @@ concurrency:
   cancel-in-progress: true
 
 env:
-  # All jobs run daily and on request. A change gets only the default one.
+  # All jobs run daily and on request. A change gets only those of .ci/run.
   FULL: ${{ github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' }}
 
 jobs:
@@ -30,7 +30,7 @@ jobs:
       - uses: actions/checkout@v4
       - id: list
         run: |
-          jobs=default
+          jobs="default ci"
           if [ "$FULL" = true ]; then jobs="$(scripts/test --jobs) fresh-seeds"; fi
           echo "jobs=$(jq -cn --arg jobs "$jobs" '[$jobs | splits("[ \n]")]')" >>"$GITHUB_OUTPUT"
 
@@ -76,6 +76,17 @@ jobs:
         with:
           path: target/releases
           key: releases-${{ matrix.job }}-${{ hashFiles('scripts/lib/releases') }}
+      - name: Check out the libraries that scripts/check.d/search-clients lists
+        if: matrix.job == 'search'
+        run: |
+          sources="$RUNNER_TEMP/search"
+          awk '/^#   [a-z]/ && $4 ~ /^[a-z-]+\// { print $3, $4, $5 }' scripts/check.d/search-clients |
+            while read -r folder repository revision; do
+              git clone --quiet --filter=blob:none "https://github.com/$repository" "$sources/$folder"
+              git -C "$sources/$folder" checkout --quiet "$revision"
+            done
+          scripts/lib/setup python3-venv
+          echo "FERRIC_SEARCH_SOURCES=$sources" >>"$GITHUB_ENV"
       - run: scripts/lib/delegate-controllers
       - run: scripts/test --job "$JOB"
         env:
@@ -105,10 +116,11 @@ jobs:
         with:
           pattern: results-*
           path: target/jobs
-      # The default job comes last, because other jobs repeat its steps setup and build.
+      # These two jobs come last, because others repeat their steps setup and build.
       - run: |
           mkdir -p target/test
-          for job in target/jobs/*/commits target/jobs/results-default/commits; do
+          for job in target/jobs/*/commits target/jobs/results-ci/commits \
+            target/jobs/results-default/commits; do
             cp -r "$job" target/test
           done
           scripts/test --status

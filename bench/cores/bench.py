@@ -50,7 +50,8 @@ def selected(options: Namespace) -> Iterator[tuple[str, list[tuple[Situation, in
 
 def count_locks() -> dict[str, str]:
     """Only a build for tests can count, and the counts do not depend on optimisation."""
-    command = "cargo test --quiet --locked -p ferric-server --lib global_locks -- --nocapture"
+    command = "cargo test --quiet --locked -p ferric-server --lib global_locks"
+    command += " -- --nocapture --include-ignored"
     output = subprocess.check_output(command.split(), text=True)
     return dict(re.findall(r"global locks per request: (\S+) (\d+\.\d+)", output))
 

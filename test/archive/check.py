@@ -9,7 +9,6 @@ import time
 
 import copies
 import faults
-import small_disks
 from servers import leader_of, node_with, wait_for_archive
 from support import TIMEOUT_S, Server, form_cluster, seed, wait_until
 
@@ -192,15 +191,11 @@ def main():
         parser.add_argument(name, required=True)
     parser.add_argument("--moments", type=int, default=20)
     parser.add_argument("--faults", action="store_true")
-    parser.add_argument("--small-disks", action="store_true")
     parser.add_argument("--copies", metavar="PREVIOUS_PROGRAM")
     check = Check(parser.parse_args())
     if check.options.copies:
         copies.guide(check)
         copies.upgrade(check, check.options.copies)
-        return
-    if check.options.small_disks:
-        small_disks.Scenario(check).run()
         return
     if check.options.faults:
         faults.refusal_of_writes(check)

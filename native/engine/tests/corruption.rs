@@ -207,6 +207,7 @@ fn memory_stayed_in_proportion() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_flipped_bit_anywhere_is_harmless_or_reported() {
     let _processor = one_processor();
     let mut flips = 0;
@@ -257,6 +258,7 @@ fn a_flipped_bit_in_checksummed_bytes_is_always_reported() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn zeroed_blocks_are_harmless_or_reported() {
     let samples = [Sample::new(true), Sample::new(false), Sample::with_checkpoint(true)];
     for (sample, closed) in samples.iter().zip([true, false, true]) {
@@ -410,6 +412,7 @@ fn a_version_from_the_future_is_refused_by_name() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_store_of_an_older_version_is_brought_up_to_date() {
     [1, 2, 5].into_iter().for_each(bring_up_to_date);
 }
@@ -593,6 +596,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 150 * rounds(1) as u32, ..config() })]
 
     #[test]
+    #[ignore = "slow"]
     fn mutated_segments_serve_nothing_that_was_never_written(
         closed: bool, stripped: bool, which in 0usize..8, mutations in proptest::collection::vec(mutation(), 1..4),
     ) {

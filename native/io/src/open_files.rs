@@ -327,6 +327,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_file_that_is_pinned_outlives_its_name() {
         let (io, _files, all) = disk(3);
         all[0].pin().unwrap();

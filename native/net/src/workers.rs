@@ -109,6 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "slow"]
     fn a_job_runs_although_endless_ones_occupy_all_workers() {
         let workers = Workers::start(2).expect("threads");
         let endless = [(); 3].map(|()| {

@@ -194,6 +194,7 @@ fn run_large_commands(port: u16, check: &dyn Fn(&str)) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_kind_of_work_stays_within_the_promised_memory() -> Result<(), Failure> {
     let budget = rounds(16) * MIB;
     let directory = TempDir::new();

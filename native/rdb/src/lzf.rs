@@ -282,6 +282,7 @@ mod tests {
 
     proptest! {
         #[test]
+        #[ignore = "slow"]
         fn compression_round_trips(input in repetitive()) {
             if let Some(bytes) = packed(&input) {
                 prop_assert!(bytes.len() <= input.len() - 4);

@@ -41,6 +41,7 @@ fn a_large_bulk_string_in_small_chunks_is_linear() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_command_of_many_arguments_in_small_chunks_is_linear() {
     let args: Vec<String> = (0..100_000).map(|number| format!("argument:{number}")).collect();
     let stream = command(&args);

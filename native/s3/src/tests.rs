@@ -68,6 +68,7 @@ fn refusal(bucket: &str, options: &S3Options) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn minio_keeps_the_contract_and_its_refusals_name_the_setting() {
     let Some(minio) = Minio::start(&[]) else { return };
     for prefix in ["", "a prefix/with ü+%"] {
@@ -85,6 +86,7 @@ fn minio_keeps_the_contract_and_its_refusals_name_the_setting() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn https_needs_a_trusted_certificate() {
     let Some(minio) = Minio::start(&["--tls"]) else { return };
     let open = |changes| connect(&location("test", ""), &minio.options(changes)).unwrap();

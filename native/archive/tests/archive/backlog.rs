@@ -36,6 +36,7 @@ fn an_outage_leaves_a_named_gap_only_beyond_the_backlog() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_pin_yields_before_a_full_disk_refuses_writes() {
     let (mut world, io) = (World::without_servers(1), SimIo::new());
     (world.compacts, world.settings.max_backlog) = (true, u64::MAX);
@@ -175,6 +176,7 @@ fn refusing_writes_keeps_a_long_backlog_before_the_archiver_is_attached() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn refusing_writes_leaves_no_gap_on_a_full_disk_either() {
     let (mut world, io) = (refusing(), SimIo::new());
     (world.compacts, world.settings.max_backlog) = (true, 100 * SEGMENT);

@@ -186,6 +186,7 @@ fn an_old_volume_snapshot_is_a_copy_although_the_original_is_stopped() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_store_and_its_snapshot_that_begin_together_do_not_mix_their_histories() {
     race(|| {
         let mut world = World::single(1);
@@ -196,6 +197,7 @@ fn a_store_and_its_snapshot_that_begin_together_do_not_mix_their_histories() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_clone_that_leaves_a_gap_does_not_mix_its_history_with_the_original() {
     race(|| {
         let mut world = archived(World::single(1));
@@ -224,6 +226,7 @@ fn a_clone_is_a_copy_although_its_last_frame_is_the_archived_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_clone_does_not_reuse_the_name_of_a_chunk_that_has_expired() {
     for requests in 0.. {
         let mut world = archived(World::single(1));

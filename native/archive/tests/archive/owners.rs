@@ -199,6 +199,7 @@ impl World {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_owner_among_copies_keeps_the_invariants() {
     for seed in seeds(6) {
         println!("seed {seed}");

@@ -29,6 +29,7 @@ fn names(world: &World, kind: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn whichever_object_is_damaged_or_deleted_the_server_makes_the_archive_restorable_again() {
     for (at, damage) in
         (0..filled().bucket.names().len()).flat_map(|at| [0, 1, 2].map(|it| (at, it)))

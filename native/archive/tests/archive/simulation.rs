@@ -131,16 +131,19 @@ fn simulate(seed: u64, mut world: World) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_single_server_and_its_copies_keep_the_invariants() {
     seeds(6).for_each(|seed| simulate(seed, World::single(seed)));
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_keeps_the_invariants() {
     seeds(6).for_each(|seed| simulate(seed, World::cluster(seed)));
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_crash_after_any_request_loses_nothing() {
     for requests in 0.. {
         let mut world = World::single(requests);

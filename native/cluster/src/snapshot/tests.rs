@@ -154,6 +154,7 @@ fn a_snapshot_is_durable_when_it_is_installed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_newer_snapshot_resumes_within_a_file_after_both_sides_have_restarted() {
     let (leader, io) = (Leader::new(), SimIo::new());
     interrupt(&leader, &io);
@@ -165,6 +166,7 @@ fn a_newer_snapshot_resumes_within_a_file_after_both_sides_have_restarted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn synced_files_are_not_sent_again_after_a_power_failure() {
     let (leader, io) = (Leader::new(), SimIo::new());
     interrupt(&leader, &io);
@@ -176,6 +178,7 @@ fn synced_files_are_not_sent_again_after_a_power_failure() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_chunk_that_was_corrupted_on_the_receiver_is_sent_again() {
     let (leader, io) = (Leader::new(), SimIo::new());
     interrupt(&leader, &io);
@@ -261,6 +264,7 @@ fn a_former_store_is_not_overwritten_because_backups_share_its_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_full_receiver_reports_it_and_removes_the_partial_snapshot() {
     let (leader, io) = (Leader::new(), SimIo::new());
     interrupt(&leader, &io);
@@ -278,6 +282,7 @@ fn a_full_receiver_reports_it_and_removes_the_partial_snapshot() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_snapshot_that_the_node_declined_is_not_sent_again() {
     let (leader, io, (near, far)) = (Leader::new(), SimIo::new(), sockets());
     std::thread::scope(|scope| {

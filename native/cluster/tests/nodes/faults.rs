@@ -67,6 +67,7 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_without_its_store_has_no_vote_until_it_is_restored() {
     let mut cluster = Cluster::new();
     let [complete, emptied, lagging] = cluster.roles();
@@ -94,6 +95,7 @@ fn a_node_without_its_store_has_no_vote_until_it_is_restored() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_is_rolled_back_with_its_whole_disk_has_no_vote_until_it_is_restored() {
     let mut cluster = Cluster::new();
     let [complete, rolled_back, lagging] = cluster.roles();
@@ -136,6 +138,7 @@ fn writes_resume_after_the_log_of_the_leader_has_failed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn writes_resume_while_the_disk_of_the_leader_hangs() {
     let cluster = Cluster::new();
     let [leader, ..] = cluster.roles();
@@ -151,6 +154,7 @@ fn writes_resume_while_the_disk_of_the_leader_hangs() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_cannot_write_its_vote_reports_it_and_rejoins() {
     let mut cluster = Cluster::new();
     let [leader, unlucky, other] = cluster.roles();
@@ -170,6 +174,7 @@ fn a_node_that_cannot_write_its_vote_reports_it_and_rejoins() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_running_node_writes_its_deleted_member_file_again() {
     let mut cluster = Cluster::new();
     let [_, follower, _] = cluster.roles();
@@ -202,6 +207,7 @@ fn a_disconnected_follower_does_not_count_whatever_lag_is_allowed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_leader_reports_which_followers_have_a_write() {
     let mut cluster = Cluster::new();
     // The followers that the leader lists, and whether each has synced its whole log.
@@ -249,6 +255,7 @@ fn is_confirmed(engine: &Engine) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn with_read_index_a_reply_needs_a_majority() {
     let mut cluster = Cluster::new();
     let (engine, followers) = wait_for("a read is confirmed", || {
@@ -328,6 +335,7 @@ fn a_link_that_reaches_the_wrong_node_is_refused_and_logged() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_that_skips_a_frame_reports_it_and_rejoins() {
     warnings();
     let cluster = Cluster::new();

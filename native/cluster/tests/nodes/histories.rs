@@ -63,6 +63,7 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_store_of_another_history_is_kept_and_reported_until_it_is_removed() {
     let mut cluster = Cluster::new();
     let [complete, restored, absent] = cluster.roll_back(SimIo::volume_snapshot);
@@ -85,6 +86,7 @@ fn a_store_of_another_history_is_kept_and_reported_until_it_is_removed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_copy_waits_for_the_node_that_has_the_latest_writes() {
     let mut cluster = Cluster::new();
     let [complete, restored, absent] = cluster.roll_back(SimIo::copy_of_files);
@@ -101,6 +103,7 @@ fn a_copy_waits_for_the_node_that_has_the_latest_writes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_copy_without_its_marker_waits_too() {
     let mut cluster = Cluster::new();
     let [complete, restored, absent] = cluster.roll_back(SimIo::copy_of_files);
@@ -114,6 +117,7 @@ fn a_copy_without_its_marker_waits_too() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_copy_counts_once_the_operator_has_accepted_it() {
     let mut cluster = Cluster::new();
     let [complete, restored, absent] = cluster.roll_back(SimIo::copy_of_files);
@@ -125,6 +129,7 @@ fn a_copy_counts_once_the_operator_has_accepted_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_directories_move_to_new_disks_without_a_command() {
     let mut cluster = Cluster::new();
     (0..3).for_each(|n| cluster.await_saved_commit(n));

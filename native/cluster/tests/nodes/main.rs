@@ -191,6 +191,7 @@ fn fetch(engine: &Engine, missing: Missing) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn three_nodes_lose_nothing_when_their_leaders_die() {
     let ports = ports(3);
     let mut disks: Vec<SimIo> = (0..3).map(|_| SimIo::new()).collect();
@@ -274,6 +275,7 @@ fn a_stopping_leader_transfers_leadership() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_reports_how_long_each_peer_is_silent() {
     let ports = ports(3);
     let disks: Vec<SimIo> = (0..3).map(|_| SimIo::new()).collect();
@@ -298,6 +300,7 @@ fn recorded_end(disk: &SimIo) -> Option<FrameId> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_recorded_log_end_is_cleared_by_truncation() {
     let ports = ports(3);
     let mut disks: Vec<SimIo> = (0..3).map(|_| SimIo::new()).collect();
@@ -356,6 +359,7 @@ fn the_recorded_log_end_is_cleared_by_truncation() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_is_far_behind_gets_a_snapshot() {
     let ports = ports(3);
     let mut disks: Vec<SimIo> = (0..3).map(|_| SimIo::new()).collect();

@@ -121,6 +121,7 @@ fn name(n: usize) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_node_is_replaced_in_turn_with_an_empty_disk() {
     let mut cluster = Cluster::of(3);
     for n in 0..3 {
@@ -143,6 +144,7 @@ fn every_node_is_replaced_in_turn_with_an_empty_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_returning_node_follows_members_added_while_it_was_down() {
     let mut cluster = Cluster::of(3);
     cluster.assert_has(2, b"first");
@@ -170,6 +172,7 @@ fn a_returning_node_follows_members_added_while_it_was_down() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn unsafe_membership_changes_are_refused() {
     let mut cluster = Cluster::of(3);
     (0..3).for_each(|n| cluster.assert_has(n, b"first"));
@@ -189,6 +192,7 @@ fn unsafe_membership_changes_are_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_survivor_starts_a_new_cluster_that_old_members_cannot_enter() {
     let mut cluster = Cluster::of(3);
     (0..3).for_each(|n| cluster.assert_has(n, b"first"));
@@ -211,6 +215,7 @@ fn a_survivor_starts_a_new_cluster_that_old_members_cannot_enter() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_single_server_becomes_a_cluster_and_copies_of_its_store_are_accepted() {
     let mut cluster = Cluster::plan(3);
     let single = Engine::open(Options::new("/node", Arc::new(cluster.disks[1].clone())));

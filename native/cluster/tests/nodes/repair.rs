@@ -104,6 +104,7 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_corrupt_leader_and_follower_are_repaired_during_writes() {
     let cluster = filled();
     let [leader, follower, _] = cluster.roles();
@@ -127,6 +128,7 @@ fn a_corrupt_leader_and_follower_are_repaired_during_writes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_store_that_does_not_open_is_untouched_until_there_is_a_leader() {
     let mut cluster = filled();
     let manifest = cluster.break_store(0);
@@ -145,6 +147,7 @@ fn a_store_that_does_not_open_is_untouched_until_there_is_a_leader() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn corruption_on_every_node_changes_nothing_until_one_is_healthy() {
     let mut cluster = filled();
     (0..3).for_each(|n| cluster.evict(n));

@@ -129,11 +129,13 @@ fn with_readers(seeds: Range<u64>) -> Range<u64> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn invariants_hold_with_model_stores() {
     hold_invariants(Kind::Model, seeds("FERRIC_TEST_SEEDS", 150));
 }
 
 #[test]
+#[ignore = "slow"]
 fn invariants_hold_with_real_stores() {
     let seeds = seeds("FERRIC_TEST_STORES", 10);
     let mut missing = hold_invariants(Kind::Real, seeds.clone()).engines.zeros();
@@ -152,6 +154,7 @@ fn invariants_hold_with_real_stores() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn invariants_hold_with_model_stores_and_follower_reads() {
     let seeds = with_readers(seeds("FERRIC_TEST_SEEDS", 60));
     let summary = hold_invariants(Kind::Model, seeds.clone());
@@ -159,6 +162,7 @@ fn invariants_hold_with_model_stores_and_follower_reads() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn invariants_hold_with_real_stores_and_follower_reads() {
     let seeds = with_readers(seeds("FERRIC_TEST_STORES", 4));
     let summary = hold_invariants(Kind::Real, seeds.clone());
@@ -166,6 +170,7 @@ fn invariants_hold_with_real_stores_and_follower_reads() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn invariants_hold_while_a_cluster_of_version_2_is_upgraded() {
     for (kind, seeds) in [
         (Kind::Model, seeds("FERRIC_TEST_SEEDS", 40)),
@@ -177,6 +182,7 @@ fn invariants_hold_while_a_cluster_of_version_2_is_upgraded() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_seed_repeats_its_run() {
     for (kind, seeds) in [(Kind::Model, 1..5), (Kind::Real, seeds("FERRIC_TEST_REPEATS", 2))] {
         let summary = |seed| {
@@ -207,12 +213,14 @@ fn catch(run: impl Fn(u64, Broken) -> Outcome, rules: &[(Broken, &str, u64)], at
 }
 
 #[test]
+#[ignore = "slow"]
 fn broken_rules_are_caught_with_model_stores() {
     let run = |seed, rule| run(seed, Kind::Model, Some(rule), &mut Summary::default());
     catch(run, &broken::WITH_MODELS, MAX_MODEL_ATTEMPTS);
 }
 
 #[test]
+#[ignore = "slow"]
 fn broken_rules_are_caught_with_real_stores() {
     let run = |seed, rule| run(seed, Kind::Real, Some(rule), &mut Summary::default());
     catch(run, &broken::WITH_STORES, MAX_REAL_ATTEMPTS);

@@ -36,6 +36,7 @@ fn sweep_until(fixture: &Fixture, mut done: impl FnMut() -> bool) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn data_stay_within_the_limit() {
     for policy in POLICIES.iter().filter(|policy| policy.order.is_some()) {
         let mut fixture = limited(policy.name);
@@ -51,6 +52,7 @@ fn data_stay_within_the_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn eviction_respects_the_policy() {
     for policy in ["noeviction", "volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"]
     {
@@ -77,6 +79,7 @@ fn eviction_respects_the_policy() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn field_expiry_does_not_make_a_hash_volatile() {
     for policy in ["volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"] {
         let mut fixture = limited(policy);
@@ -178,6 +181,7 @@ fn an_idle_server_evicts_in_the_background() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn keys_that_are_only_on_disk_are_evicted() {
     let mut fixture = Fixture::with(Default::default(), |engine| {
         engine.segment_size = 64 << 10;

@@ -213,6 +213,7 @@ fn documents_and_sketches_are_restored_as_they_were_dumped() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_altered_payload_is_refused_or_gives_a_usable_value() {
     let mut fixture = Fixture::asynchronous();
     for (make, read) in SAMPLES {

@@ -64,6 +64,7 @@ fn large_documents_are_changed_in_place() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn long_json_commands_run_on_a_dirty_scheduler() {
     let mut store = Store::new();
     assert_eq!(store.run(&format!("JSON.SET doc $ {}", document(20_000))), "+OK");

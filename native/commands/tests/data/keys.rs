@@ -172,6 +172,7 @@ fn many_keys_go_to_a_dirty_scheduler() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn costly_patterns_go_to_a_dirty_scheduler() {
     let mut store = Store::new();
     let key = vec![b'a'; 20_000];

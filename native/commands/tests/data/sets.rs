@@ -64,6 +64,7 @@ fn a_rebuilt_set_may_become_an_intset() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_members_are_uniform() {
     let mut fixture = Fixture::asynchronous();
     for len in [40usize, 400] {

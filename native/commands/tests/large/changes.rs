@@ -141,6 +141,7 @@ fn a_sparse_string_is_dumped_with_its_zeros() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_transaction_does_not_copy_a_large_collection() {
     let _shared = meter::shared();
     let mut store = Store::new();

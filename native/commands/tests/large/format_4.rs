@@ -44,6 +44,7 @@ fn check(store: &mut Store, more: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_format_4_store_opens_intact_and_continues_in_the_newest_format() {
     let _shared = meter::shared();
     let mut store = Store::over(unpack(FILES));

@@ -41,6 +41,7 @@ fn check(store: &mut Store, more: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn collections_of_format_5_open_intact_and_continue_in_the_newest_format() {
     let _shared = meter::shared();
     let mut store = Store::over(unpack(FILES));

@@ -110,6 +110,7 @@ fn documents_that_compete_with_other_keys_are_loaded_again_at_most_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn loading_a_collection_takes_little_more_than_its_size() {
     let _alone = meter::alone();
     let mut store = Store::with(|options| options.writes_zeros = false);

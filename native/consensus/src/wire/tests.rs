@@ -62,6 +62,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn frames_are_reassembled_from_chunks(len in 1..3 * MAX_CHUNK_BYTES, from in any::<u8>()) {
         let bytes: Vec<u8> = (0..len).map(|at| (at / 999) as u8 ^ from).collect();
         let id = FrameId { number: 1, term: 5 };

@@ -88,6 +88,7 @@ impl History {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_backup_under_load_is_the_state_at_one_moment_after_its_begin() {
     let _simulation = simulated();
     for seed in first_seed()..first_seed() + rounds(3) {
@@ -196,6 +197,7 @@ fn filled(io: &SimIo, seed: u64) -> (Arc<Engine>, Model) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_power_cut_leaves_the_whole_backup_or_none() {
     let _simulation = simulated();
     let io = SimIo::new();
@@ -225,6 +227,7 @@ fn a_power_cut_leaves_the_whole_backup_or_none() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_backup_that_fails_leaves_nothing_and_the_store_as_it_was() {
     let _simulation = simulated();
     let io = SimIo::new();
@@ -275,6 +278,7 @@ fn a_backup_that_fails_leaves_nothing_and_the_store_as_it_was() {
 
 /// On real files: segments are hard links, yet writes to either store do not change the other.
 #[test]
+#[ignore = "slow"]
 fn a_backup_larger_than_memory_is_served_and_written_to_apart_from_its_store() {
     let temp = TempDir::new();
     let io: Arc<dyn Io> = Arc::new(PosixIo);

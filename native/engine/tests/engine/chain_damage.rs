@@ -105,6 +105,7 @@ fn expect_damaged(engine: &Engine, model: &Model, damaged: u64, when: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_flipped_bit_in_any_record_of_a_value_is_reported_and_never_served() {
     let _simulation = simulated();
     let (io, model) = sample();

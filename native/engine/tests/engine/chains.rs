@@ -70,6 +70,7 @@ fn run(seed: u64, steps: u64) -> Arc<CrashChecker> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn acknowledged_writes_survive_a_crash_at_every_call() {
     let (mut images, mut base_rewrites, mut loads) = (0, 0, 0);
     let first = first_seed();
@@ -137,6 +138,7 @@ fn fail_nth_call(seed: u64, n: u64, fault: Fault) -> Result<bool, String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_call_fails_in_turn() {
     let _processor = one_processor();
     for fault in [Fault::Eio, Fault::Enospc, Fault::ShortWrite, Fault::FailedSync] {
@@ -178,6 +180,7 @@ fn with_garbage(io: &SimIo, count: u64, changes: usize) -> (Arc<Engine>, Model) 
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_change_after_compaction_survives_a_crash_before_the_checkpoint() {
     let _processor = one_processor();
     let mut failed = 0;

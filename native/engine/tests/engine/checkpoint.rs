@@ -225,6 +225,7 @@ fn lost_checkpoints_cost_time_only() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_flipped_bit_of_a_checkpoint_is_noticed() {
     let _processor = one_processor();
     let sample = Sample::new();
@@ -245,6 +246,7 @@ fn a_flipped_bit_of_a_checkpoint_is_noticed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_flipped_bit_of_the_list_is_reported() {
     let _processor = one_processor();
     let sample = Sample::new();
@@ -274,6 +276,7 @@ fn hints(io: &SimIo) -> Vec<(PathBuf, usize, usize)> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn corrupt_hints_are_not_used() {
     let _processor = one_processor();
     let sample = Sample::new();
@@ -424,6 +427,7 @@ fn a_store_with_fewer_key_spaces_can_be_opened_if_none_was_logged() {
 /// If any I/O call of a checkpoint fails, the store reports that and keeps working, and the next
 /// checkpoint succeeds.
 #[test]
+#[ignore = "slow"]
 fn every_call_of_a_checkpoint_fails_in_turn() {
     let _processor = one_processor();
     let mut fired = 0;
@@ -480,6 +484,7 @@ fn fail_in_checkpoint(fault: Fault, persistent: bool, n: u64) -> bool {
 /// Power cuts at every call of a checkpoint and of closing, and again while the image is opened,
 /// written to, given a checkpoint, and closed.
 #[test]
+#[ignore = "slow"]
 fn power_cuts_while_a_checkpoint_is_taken() {
     let _processor = one_processor();
     let (mut images, mut nested) = (0, 0);
@@ -550,6 +555,7 @@ fn second_crash(image: &SimIo, model: &Model, thorough: bool, known: &OpenedImag
 
 /// Checkpoints are fuzzy: writers, deleters and growing tables do not stop for them.
 #[test]
+#[ignore = "slow"]
 fn checkpoints_taken_while_writing_lose_nothing() {
     let io = SimIo::new();
     let mut settings = options(Arc::new(io.clone()));

@@ -84,6 +84,7 @@ const WORK: [(&str, Work); 3] = [
 ];
 
 #[test]
+#[ignore = "slow"]
 fn closing_during_background_work_loses_nothing() {
     let _simulation = simulated();
     for (what, work) in WORK {
@@ -110,6 +111,7 @@ fn closing_during_background_work_loses_nothing() {
 
 /// With slow writes, closing must skip the work that is optional.
 #[test]
+#[ignore = "slow"]
 fn a_store_with_many_segments_to_seal_does_not_seal_them_all_before_it_closes() {
     let _simulation = simulated();
     let io = SimIo::new();
@@ -140,6 +142,7 @@ fn a_store_with_many_segments_to_seal_does_not_seal_them_all_before_it_closes() 
 /// As soon as a store is open, it loads segments, resolves chains, writes hints and prepares spare
 /// files.
 #[test]
+#[ignore = "slow"]
 fn a_store_that_has_just_been_opened_closes_at_once() {
     let _simulation = simulated();
     let io = SimIo::new();

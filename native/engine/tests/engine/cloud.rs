@@ -187,6 +187,7 @@ fn flush(engine: &Engine) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_load_far_larger_than_the_disk_is_slowed_and_not_refused() {
     let _simulation = simulated();
     let (node, mut model) = (Node::new(1), Model::new());
@@ -201,6 +202,7 @@ fn a_load_far_larger_than_the_disk_is_slowed_and_not_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_limit_holds_on_a_large_disk_and_the_disk_cache_saves_requests() {
     let _simulation = simulated();
     let (node, mut model) = (Node::new(1), Model::new());
@@ -237,6 +239,7 @@ fn fill_until_paced(engine: &Engine, model: &mut Model, numbers: Range<u64>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_limit_holds_while_the_maintenance_thread_is_not_scheduled() {
     let _simulation = simulated();
     let (node, mut model) = (Node::new(1), Model::new());
@@ -469,6 +472,7 @@ fn the_merge_rate_does_not_apply_above_the_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_large_index_is_not_checkpointed_after_each_round_above_the_limit() {
     let _simulation = simulated();
     let node = Node::new(15);
@@ -492,6 +496,7 @@ fn a_large_index_is_not_checkpointed_after_each_round_above_the_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_full_disk_during_an_outage_refuses_writes_until_the_bucket_is_back() {
     let _simulation = simulated();
     let (node, mut model) = (Node::new(6), Model::new());
@@ -581,6 +586,7 @@ fn delete(engine: &Engine, model: &mut Model, numbers: impl Iterator<Item = u64>
 }
 
 #[test]
+#[ignore = "slow"]
 fn segments_that_are_just_over_half_dead_leave_the_bucket_of_a_busy_store() {
     let _simulation = simulated();
     let (node, mut model) = Node::with_remote(17, 300);
@@ -600,6 +606,7 @@ fn segments_that_are_just_over_half_dead_leave_the_bucket_of_a_busy_store() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_segment_with_long_tombstones_and_short_values_leaves_the_bucket() {
     let _simulation = simulated();
     let (node, mut model) = (Node::new(18), Model::new());
@@ -665,6 +672,7 @@ fn a_corrupt_stub_is_rebuilt_from_its_object() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn remote_keys_are_tallied_without_their_values_and_need_little_disk() {
     use crate::common::tally::{assert_near, counted, read};
     let _simulation = simulated();

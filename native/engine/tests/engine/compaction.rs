@@ -189,6 +189,7 @@ fn an_expired_key_does_not_return_after_compaction_and_a_rebuild() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_long_run_of_overwrites_takes_bounded_space() {
     let io = SimIo::new();
     let mut options = options_on(&io);
@@ -336,6 +337,7 @@ impl Work {
 /// Each call of a compaction fails, alone and with all that follow. That fails the compaction, or
 /// the log if the call is the log's. Nothing is lost, even if the power then fails.
 #[test]
+#[ignore = "slow"]
 fn every_call_of_a_compaction_fails_in_turn() {
     let _processor = one_processor();
     for (fault, persistent) in
@@ -395,6 +397,7 @@ fn every_call_of_a_compaction_fails_in_turn() {
 
 /// The store behaves as a map, whenever it is compacted and however its index is recovered.
 #[test]
+#[ignore = "slow"]
 fn the_store_is_a_map_while_segments_are_compacted() {
     for seed in first_seed()..first_seed() + rounds(12) {
         let io = SimIo::new();

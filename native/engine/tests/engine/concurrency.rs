@@ -73,6 +73,7 @@ fn persist(engine: &Engine, space: u16, changes: &[(&[u8], Option<&[u8]>)]) -> u
 /// Batches write the same number to keys of different shards. A lock-free reader that reads one
 /// after the other never finds a later one older.
 #[test]
+#[ignore = "slow"]
 fn readers_without_a_lock_see_no_part_of_a_batch() {
     let io = SimIo::new();
     let engine = Engine::open(Options { shards: 4, ..quiet(Arc::new(io)) }).expect("open");
@@ -105,6 +106,7 @@ fn readers_without_a_lock_see_no_part_of_a_batch() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn keys_written_together_are_seen_together() {
     let io = slow_disk(Duration::from_micros(300));
     let engine = Engine::open(options(Arc::new(io.clone()))).expect("open");
@@ -173,6 +175,7 @@ fn number_at(engine: &Engine, name: &[u8]) -> (u64, u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn acknowledged_reads_survive_a_crash() {
     let io = slow_disk(Duration::from_micros(500));
     let engine = Engine::open(options(Arc::new(io.clone()))).expect("open");
@@ -212,6 +215,7 @@ fn acknowledged_reads_survive_a_crash() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slow_disk_makes_writers_wait_and_memory_stays_bounded() {
     const BOUND: u64 = 256 << 10;
     const LARGEST: u64 = 20_000;

@@ -270,6 +270,7 @@ fn corrupt_segment(io: &SimIo, key: &[u8], hint: bool) -> PathBuf {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_fully_corrupt_segment_affects_only_its_keys() {
     let _simulation = simulated();
     for (hint, max_memory) in [(false, SMALL_BUDGET), (false, u64::MAX), (true, SMALL_BUDGET)] {

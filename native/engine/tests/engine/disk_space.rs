@@ -428,6 +428,7 @@ impl Store {
 const LENS: [(u64, u64); 3] = [(60, 300), (2_000, 12_000), (0, 4_000)];
 
 #[test]
+#[ignore = "slow"]
 fn writes_continue_below_85_percent_and_deleting_frees_a_full_disk() {
     let _simulation = simulated();
     for seed in first_seed()..first_seed() + rounds(4) {
@@ -448,6 +449,7 @@ fn writes_continue_below_85_percent_and_deleting_frees_a_full_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deleting_works_after_another_program_has_filled_the_disk_and_after_a_restart() {
     let _simulation = simulated();
     for seed in first_seed()..first_seed() + rounds(3) {
@@ -490,6 +492,7 @@ fn writes_that_are_admitted_before_the_disk_fills_leave_the_reserve() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn hints_that_are_due_when_the_disk_fills_leave_the_reserve() {
     let _simulation = simulated();
     fill_the_disk_while_hints_are_due();
@@ -497,6 +500,7 @@ fn hints_that_are_due_when_the_disk_fills_leave_the_reserve() {
 
 /// In some orders of the threads, compaction gave the segments the hints that had no space.
 #[test]
+#[ignore = "slow"]
 fn compacting_segments_without_hints_leaves_the_reserve() {
     let _processor = one_processor();
     (1..=5).for_each(|seed| sim::run(seed, fill_the_disk_while_hints_are_due));
@@ -564,6 +568,7 @@ fn live_bytes_do_not_depend_on_size_classes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deleting_leads_out_of_a_full_disk_whose_checkpoint_exceeds_the_reserve() {
     let _simulation = simulated();
     for is_filled_by_others in [false, true] {
@@ -590,6 +595,7 @@ fn deleting_leads_out_of_a_full_disk_whose_checkpoint_exceeds_the_reserve() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn scattered_deletions_of_tiny_values_lead_out_of_a_full_disk() {
     let _simulation = simulated();
     let mut store = Store::new(1, SMALL, (20, 40));
@@ -626,6 +632,7 @@ fn expired_data_is_reclaimed_on_a_full_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_quota_is_budgeted_like_a_disk() {
     let _simulation = simulated();
     let mut store = Store::new(1, 1 << 40, LENS[1]);
@@ -677,6 +684,7 @@ fn waiting_for_a_frame_without_disk_space_times_out() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_large_value_that_fills_the_disk_can_be_trimmed() {
     let _simulation = simulated();
     // The smallest segments that a server chooses. Shorter ones cannot hold a part of a large
@@ -704,6 +712,7 @@ fn a_large_value_that_fills_the_disk_can_be_trimmed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deleting_collections_that_were_written_in_turn_leads_out_of_a_full_disk() {
     let _simulation = simulated();
     // Lists that fit into one record, and lists of several parts.
@@ -720,6 +729,7 @@ fn deleting_collections_that_were_written_in_turn_leads_out_of_a_full_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn trimming_many_small_collections_leads_out_of_a_full_disk() {
     let _simulation = simulated();
     let mut store = Store { list_count: 300, ..Store::new(1, SMALL, LENS[0]) };

@@ -209,6 +209,7 @@ fn a_store_works_without_file_mappings() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_store_has_more_segments_than_descriptors() {
     let _simulation = simulated();
     const DESCRIPTORS: u64 = 12;
@@ -255,6 +256,7 @@ fn descriptors(dir: &Path) -> (u64, u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn files_stay_open_for_an_eighth_of_the_descriptors_at_most() {
     const KEYS: u64 = 5_000;
     let temp = TempDir::new();

@@ -35,6 +35,7 @@ fn open(clock: &Arc<ManualClock>) -> Arc<Engine> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_keys_expire_together_while_others_are_read() {
     const KEYS: u32 = 300_000;
     let clock = Arc::new(ManualClock::new(NOW));

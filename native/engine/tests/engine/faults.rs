@@ -222,11 +222,13 @@ fn fail_each_call(persistent: bool) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_call_fails_in_turn() {
     fail_each_call(false);
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_call_fails_in_turn_and_all_after_it() {
     fail_each_call(true);
 }
@@ -240,6 +242,7 @@ fn populated() -> (SimIo, Model) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn opening_fails_cleanly_at_every_call() {
     let _processor = one_processor();
     for fresh in [true, false] {

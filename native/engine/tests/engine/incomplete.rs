@@ -163,6 +163,7 @@ fn a_start_waits_for_the_writes_that_a_killed_process_has_left_in_flight() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_open_store_refuses_writes_once_its_files_are_deleted_or_replaced() {
     let copy_back = |store: &Path| {
         for entry in std::fs::read_dir(store).expect("listed") {

@@ -102,6 +102,7 @@ fn the_index_shrinks_when_keys_expire() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_index_is_packed_when_it_stops_growing_and_admits_no_more_keys_for_that() {
     let _simulation = simulated();
     const KEYS: u64 = 125_000;

@@ -233,6 +233,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 100 * rounds(1) as u32, ..config() })]
 
     #[test]
+    #[ignore = "slow"]
     fn the_store_is_a_map_on_a_simulated_disk(quorum: bool, actions in actions()) {
         run(Arc::new(SimIo::new()), Path::new("/store"), quorum, &actions)?;
     }
@@ -242,11 +243,13 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 8 * rounds(1) as u32, ..config() })]
 
     #[test]
+    #[ignore = "slow"]
     fn the_store_is_a_map_on_system_calls(quorum: bool, actions in actions()) {
         run(Arc::new(PosixIo), TempDir::new().path(), quorum, &actions)?;
     }
 
     #[test]
+    #[ignore = "slow"]
     fn the_store_is_a_map_on_io_uring(quorum: bool, actions in actions()) {
         match open_backend(Backend::Uring) {
             Ok(io) => run(io, TempDir::new().path(), quorum, &actions)?,

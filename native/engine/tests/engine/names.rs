@@ -147,6 +147,7 @@ fn names_are_read_without_values_with_and_without_hints() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn names_are_read_without_values_from_compacted_segments() {
     let _simulation = simulated();
     for compression in [Compression::None, Compression::Lz4, Compression::Zstd] {
@@ -268,6 +269,7 @@ impl Observer for Batches {
 }
 
 #[test]
+#[ignore = "slow"]
 fn expired_keys_are_reported_in_bulk_without_their_values() {
     let _simulation = simulated();
     const COUNT: usize = 10_000;

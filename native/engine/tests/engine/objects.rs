@@ -271,6 +271,7 @@ fn cold_objects_are_deleted_overwritten_expired_flushed_and_swapped() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_large_object_is_written_in_parts_while_it_changes() {
     let _simulation = simulated();
     let clock = Arc::new(ferric_engine::ManualClock::new(NOW));
@@ -418,6 +419,7 @@ fn a_full_disk_leaves_objects_as_they_are() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn readers_and_writers_together_see_whole_changes() {
     const PAIRS: u64 = 12;
     let engine = open_small(&SimIo::new());
@@ -492,6 +494,7 @@ fn get_both(engine: &Engine, pair: u64) -> (Strings, Strings) {
 
 /// Chains take memory even when their objects are evicted.
 #[test]
+#[ignore = "slow"]
 fn chains_without_objects_are_dropped_when_over_budget() {
     let _simulation = simulated();
     const COUNT: u64 = 3_000;

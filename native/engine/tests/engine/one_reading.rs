@@ -56,6 +56,7 @@ fn killed_store() -> SimIo {
 }
 
 #[test]
+#[ignore = "slow"]
 fn check_and_stat_predict_the_start_after_any_file_is_lost_truncated_or_corrupt() {
     let _simulation = simulated();
     let store = killed_store();

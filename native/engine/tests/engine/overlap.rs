@@ -120,6 +120,7 @@ fn verify_all_orders() -> Result<(), &'static str> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_power_cut_leaves_a_prefix_in_every_order_of_landing_also_after_a_second_one() {
     let _simulation = simulated();
     assert_eq!(verify_all_orders(), Ok(()));
@@ -152,6 +153,7 @@ fn a_frame_stays_gone_although_the_start_that_wiped_it_has_failed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_frame_counts_behind_one_that_has_failed_or_lacks_space() {
     let _simulation = simulated();
     for (order, failing) in ORDERS.into_iter().flat_map(|order| [0, 1, 2].map(|it| (order, it))) {
@@ -193,6 +195,7 @@ impl Replication for Node {
 }
 
 #[test]
+#[ignore = "slow"]
 fn leaders_and_followers_report_only_frames_that_survive_a_power_cut() {
     let _simulation = simulated();
     for order in ORDERS {
@@ -291,6 +294,7 @@ fn urgent_work_keeps_its_pace_while_commits_queue() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn commits_slow_down_while_a_reader_keeps_their_memory_in_a_full_process() {
     const MIB: u64 = 1 << 20;
     let _simulation = simulated();

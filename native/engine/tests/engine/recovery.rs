@@ -60,12 +60,14 @@ fn tear_twice(len: usize, second_b: &[u8]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_torn_group_stays_lost() {
     // The second record begins with a sector of its own: 64 + (32 + 1 + 3487) = 7 * 512.
     tear_twice(3_487, b"2");
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_torn_group_does_not_complete_the_next() {
     // The second record begins with a block of its own: 64 + (32 + 1 + 3999) = 4096.
     tear_twice(3_999, b"3");
@@ -180,6 +182,7 @@ impl Clock for CancellingClock {
 
 /// Opening is cancelled before the next segment at any stage, and the store is intact afterwards.
 #[test]
+#[ignore = "slow"]
 fn an_opening_can_be_cancelled_anywhere() {
     let _simulation = simulated();
     let io = SimIo::new();

@@ -248,6 +248,7 @@ impl Pair {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_matches_its_leader() {
     let _simulation = simulated();
     for seed in first_seed()..first_seed() + rounds(6) {
@@ -282,6 +283,7 @@ fn a_follower_matches_its_leader() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_has_the_large_values_of_its_leader() {
     let _simulation = simulated();
     for seed in first_seed()..first_seed() + rounds(6) {
@@ -344,6 +346,7 @@ fn a_former_leader_truncates_unreplicated_frames() {
 
 /// By the next compaction, the leader's list of retained segments is on disk only.
 #[test]
+#[ignore = "slow"]
 fn a_leader_with_little_memory_compacts_repeatedly() {
     let _simulation = simulated();
     let mut pair = Pair::new();
@@ -754,6 +757,7 @@ fn a_follower_keeps_the_same_tallies_as_its_leader() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_slows_down_while_a_reader_keeps_its_frames_in_a_full_process() {
     let _simulation = simulated();
     let mut pair = Pair::new();

@@ -91,7 +91,9 @@ fn in_child(name: &str, body: impl FnOnce()) -> Option<Output> {
     let program = std::env::current_exe().expect("this program has a path");
     let mut child = Command::new(program);
     let name = format!("seccomp::{name}");
-    child.args(["--exact", &name, "--nocapture", "--test-threads", "1"]).env(CHILD, "1");
+    child
+        .args(["--exact", &name, "--include-ignored", "--nocapture", "--test-threads", "1"])
+        .env(CHILD, "1");
     Some(child.output().expect("the child runs"))
 }
 

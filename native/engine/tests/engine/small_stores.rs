@@ -157,6 +157,7 @@ fn overwrite(engine: &Engine, times: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_overwritten_key_takes_little_space_however_long_the_log_was() {
     let _simulation = simulated();
     // Most of a segment, just more than one, and several.

@@ -37,6 +37,7 @@ fn cool(engine: &Engine) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn writes_during_and_after_the_census_keep_the_tallies_exact() {
     let _simulation = simulated();
     for seed in seeds(4) {

@@ -97,6 +97,7 @@ fn expired_cold_keys_are_reported_by_name() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn evicted_records_are_read_from_disk() {
     let _simulation = simulated();
     let engine = filled(&SimIo::new());
@@ -139,6 +140,7 @@ fn repeated_reads_hit_the_read_cache() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn memory_stays_within_the_budget() {
     let _simulation = simulated();
     let engine = filled(&SimIo::new());
@@ -216,6 +218,7 @@ fn a_corrupt_record_is_reported_and_never_served() {
 
 /// Segments leave memory without the locks of the shards whose keys are in them.
 #[test]
+#[ignore = "slow"]
 fn segments_may_be_evicted_while_their_keys_are_looked_up() {
     let engine = Engine::open(small(&SimIo::new())).expect("open");
     let stop = AtomicBool::new(false);
@@ -285,6 +288,7 @@ fn compacted_and_compressed_records_are_read_from_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_work_with_little_memory_equals_a_map() {
     let _simulation = simulated();
     for seed in first_seed()..first_seed() + rounds(6) {

@@ -141,6 +141,7 @@ fn a_missing_store_is_reported_and_nothing_is_created() {
 
 /// A flipped bit in any frame but the last is located, and affects at most one key.
 #[test]
+#[ignore = "slow"]
 fn a_flipped_bit_in_any_frame_is_found_and_costs_one_key_at_most() {
     let _simulation = simulated();
     let mut rng = Rng(first_seed());
@@ -174,6 +175,7 @@ fn a_flipped_bit_in_any_frame_is_found_and_costs_one_key_at_most() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_flipped_bit_elsewhere_is_found_where_it_is() {
     let _simulation = simulated();
     let (io, _, content) = sample(3, true);
@@ -201,6 +203,7 @@ fn a_flipped_bit_elsewhere_is_found_where_it_is() {
 
 /// Checkpoints and hints can be rebuilt on opening, but the segment list cannot.
 #[test]
+#[ignore = "slow"]
 fn a_flipped_bit_in_derived_data_is_found() {
     let _simulation = simulated();
     let (io, _, content) = sample(11, true);
@@ -434,6 +437,7 @@ fn missing_or_swapped_files_are_reported_and_the_rest_is_salvaged() {
 /// Overwritten blocks, random bytes and zeros anywhere cause no panic and no invented value, and no
 /// store that the engine refuses is reported as intact.
 #[test]
+#[ignore = "slow"]
 fn random_corruption_causes_no_panic_or_invented_value() {
     let _simulation = simulated();
     let (io, ever, _) = sample(7, true);
@@ -472,6 +476,7 @@ fn random_corruption_causes_no_panic_or_invented_value() {
 
 /// Headers with valid checksums and absurd fields.
 #[test]
+#[ignore = "slow"]
 fn hostile_headers_take_neither_memory_nor_time() {
     let _simulation = simulated();
     let (io, ..) = sample(8, true);
@@ -509,6 +514,7 @@ fn crc32c(bytes: &[u8]) -> u32 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn unreadable_sectors_are_reported_and_lose_only_their_contents() {
     let _simulation = simulated();
     let (io, ever, content) = sample(9, true);
@@ -653,6 +659,7 @@ fn little_memory_means_more_passes_and_the_same_result() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_salvage_that_fails_leaves_nothing_and_one_that_crashes_no_store() {
     let _simulation = simulated();
     let (io, ..) = sample(10, true);

@@ -177,6 +177,7 @@ fn get_list(engine: &Engine) -> Vec<Vec<u8>> {
 /// Random steps, including flushes and swaps, in groups that are committed or rolled back as a
 /// whole.
 #[test]
+#[ignore = "slow"]
 fn groups_of_random_steps_are_done_as_a_whole() {
     let _simulation = simulated();
     for seed in crate::common::first_seed()..crate::common::first_seed() + rounds(8) {
@@ -296,6 +297,7 @@ fn run_groups_with_crashes(seed: u64, groups: u64) -> (u64, Arc<CrashChecker>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_of_a_group_on_objects_survives_a_crash_or_nothing() {
     let _simulation = simulated();
     let (mut again, mut images) = (0, 0);

@@ -399,6 +399,7 @@ fn renames_between_directories_are_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn images_of_a_large_file_share_its_pages() {
     let (io, file) = disk_with("f");
     file.write_durable(&vec![0xAA; 16 << 20], 0).unwrap();

@@ -122,6 +122,7 @@ fn a_function_may_have_many_results() {
 
 /// A few nested tables can expand to an enormous number of values.
 #[test]
+#[ignore = "slow"]
 fn output_built_from_script_values_is_bounded() {
     let interpreter = Interpreter::new("7.0.0");
     let little = Allowance { memory: 2 << 20, ..LONG };

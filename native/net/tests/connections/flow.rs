@@ -10,7 +10,6 @@ use crate::setup::{Setup, eventually};
 const MB: usize = 1 << 20;
 
 over!([tcp, unix, tls, forwarded, redis]:
-    a_long_pipeline_may_precede_the_first_read,
     a_large_request_may_follow_a_large_reply,
     values_that_are_sent_in_place_keep_their_order,
     writes_are_executed_while_their_replies_are_unread,
@@ -27,8 +26,9 @@ over!([tcp, unix, tls]:
     unread_replies_are_bound_by_the_soft_limit,
     a_client_that_only_sends_is_bound_by_the_query_buffer_limit,
     all_buffers_together_are_bound_by_maxmemory_clients,
-    nothing_is_buffered_for_a_client_that_has_not_authenticated,
 );
+over!(slow [tcp, unix, tls, forwarded, redis]: a_long_pipeline_may_precede_the_first_read);
+over!(slow [tcp, unix, tls]: nothing_is_buffered_for_a_client_that_has_not_authenticated);
 
 /// Sends these commands again and again until the server disconnects.
 fn flood(client: &mut Client, commands: &str) {

@@ -6,11 +6,13 @@
 
 /// Makes a test of each function for each of the named kinds of [`setup::Setup`].
 macro_rules! over {
-    ($kinds:tt: $($case:ident),+ $(,)?) => { $(over!(@case $case $kinds);)+ };
-    (@case $case:ident [$($kind:ident),+]) => {
+    ($kinds:tt: $($case:ident),+ $(,)?) => { $(over!(@case $case $kinds false);)+ };
+    (slow $kinds:tt: $($case:ident),+ $(,)?) => { $(over!(@case $case $kinds true);)+ };
+    (@case $case:ident [$($kind:ident),+] $is_slow:tt) => {
         mod $case {
             $(
                 #[test]
+                #[cfg_attr($is_slow, ignore = "slow")]
                 fn $kind() {
                     super::$case(&crate::setup::Setup::$kind());
                 }

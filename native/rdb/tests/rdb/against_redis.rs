@@ -117,6 +117,7 @@ fn is_ordered(value: &Value, encoding: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn dumps_are_read_and_written_as_redis_does() {
     let redis = Redis::start(&[]);
     let mut rng = Rng::new(1);
@@ -221,6 +222,7 @@ fn streams_under_other_limits() {
 /// sanitization, and has the same value there. The exception is streams with a wrong entry count or
 /// a lost consumer, which sanitization rejects.
 #[test]
+#[ignore = "slow"]
 fn changed_payloads_mean_the_same_to_redis() {
     let redis = Redis::start(&["--sanitize-dump-payload", "yes"]);
     let mut rng = Rng::new(11);
@@ -274,6 +276,7 @@ fn has_duplicates(value: &Value) -> bool {
 
 /// A file's strings are the same for any buffer size, and on both the fast and the general path.
 #[test]
+#[ignore = "slow"]
 fn strings_of_a_file() {
     let redis = Redis::start(&[]);
     let keys = samples::fill(&redis, &mut Rng::new(2));

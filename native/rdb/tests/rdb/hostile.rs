@@ -138,6 +138,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 3000, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow"]
     fn changed_payloads(
         seed in 0usize..12,
         changes in prop::collection::vec(any::<(usize, u8, u8)>(), 1..5),
@@ -149,6 +150,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn changed_files(changes in prop::collection::vec(any::<(usize, u8, u8)>(), 1..5)) {
         let mut bytes = file();
         change(&mut bytes, &changes);

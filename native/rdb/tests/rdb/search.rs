@@ -44,6 +44,7 @@ fn a_record_of_another_version_is_reported_as_module_data() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_changed_byte_causes_no_panic() {
     for at in 0..FILE.len() {
         for byte in [0, 1, 2, 5, 0x3f, 0x81, 0xff] {

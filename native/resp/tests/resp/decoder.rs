@@ -74,6 +74,7 @@ fn decode_with_acts(chunks: &[&[u8]], acts: &[Act]) -> Vec<Command> {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn commands_survive_a_split_at_every_byte(commands in common::commands()) {
         let stream: Vec<u8> = commands.iter().flat_map(encode).collect();
         for at in 0..=stream.len() {

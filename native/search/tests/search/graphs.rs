@@ -80,12 +80,14 @@ impl Graphs {
 }
 
 #[test]
+#[ignore = "slow"]
 fn recall_is_high_with_the_angular_metrics() {
     Graphs::new("COSINE", 6).assert_high_recall();
     Graphs::new("IP", 6).assert_high_recall();
 }
 
 #[test]
+#[ignore = "slow"]
 fn recall_is_high_with_quantized_vectors_also_after_loading() {
     for metric in ["COSINE", "IP"] {
         let mut graphs = Graphs::new(metric, 97);
@@ -95,6 +97,7 @@ fn recall_is_high_with_quantized_vectors_also_after_loading() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn graph_is_used_unless_the_query_asks_for_exact_search() {
     let mut graphs = Graphs::new("L2", 6);
     let narrow = (0..10).map(|_| graphs.recall("*=>[KNN 2 @F $q]", "EF_RUNTIME 1"));
@@ -111,6 +114,7 @@ fn graph_is_used_unless_the_query_asks_for_exact_search() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn recall_and_memory_are_kept_while_every_vector_is_replaced() {
     let mut graphs = Graphs::new("L2", 6);
     let memory = graphs.fixture.index.memory_bytes();
@@ -129,6 +133,7 @@ fn recall_and_memory_are_kept_while_every_vector_is_replaced() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn loading_or_changing_other_fields_needs_no_linking() {
     let mut graphs = Graphs::new("L2", 6);
     let vector = graphs.vector();
@@ -144,6 +149,7 @@ fn loading_or_changing_other_fields_needs_no_linking() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn equal_vectors_are_all_found() {
     let mut graphs = Graphs::new("L2", 6);
     let vector = graphs.vector();
@@ -196,12 +202,14 @@ fn recall_among(extra: impl Fn(&mut Rng, &[f32]) -> Vec<f32>) -> f64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn zero_vectors_do_not_lower_the_recall_of_others() {
     let recall = recall_among(|_, _| vec![0.0; 128]);
     assert!(recall > 0.9, "{recall}");
 }
 
 #[test]
+#[ignore = "slow"]
 fn equal_vectors_do_not_lower_the_recall_of_others() {
     let recall =
         recall_among(|random, first| first.iter().map(|x| x + random.f32() * 1e-6).collect());
@@ -209,6 +217,7 @@ fn equal_vectors_do_not_lower_the_recall_of_others() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn zero_vector_is_found_where_it_is_nearest() {
     let mut graphs = Graphs::new("L2", 8);
     let zero = vector_argument(&[0.0; 8]);

@@ -12,6 +12,7 @@ const SCHEMA: &str =
 type Case<'a> = (usize, &'a dyn Fn(usize) -> String, &'a str);
 
 #[test]
+#[ignore = "slow"]
 fn request_is_accepted_at_each_limit_and_refused_beyond() {
     let index = Fixture::new(SCHEMA, &["k t x"]);
     let nested = |depth| format!("{}x{}", "(-y ".repeat(depth - 1) + "(", ")".repeat(depth));

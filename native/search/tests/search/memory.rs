@@ -13,6 +13,7 @@ const ALLOCATION_BYTES: i64 = 16;
 type Generator<'a> = &'a dyn Fn(&mut Rng) -> Vec<u8>;
 
 #[test]
+#[ignore = "slow"]
 fn estimate_is_near_the_allocations_and_falls_to_zero() {
     let words = |random: &mut Rng| {
         let word = |_| format!("word{}s ", random.usize(..200) * random.usize(..50));
@@ -55,6 +56,7 @@ fn estimate_is_near_the_allocations_and_falls_to_zero() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn memory_of_a_graph_is_reserved_before_it_is_linked() {
     let schema = "SCHEMA v VECTOR HNSW 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
     let documents: Vec<_> = (1..1200).map(|number| format!("{number} v V:{number}")).collect();

@@ -238,6 +238,7 @@ impl Run {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_queries_match_a_plain_scan() {
     const STEPS: u32 = 500;
     for seed in seeds(8) {

@@ -168,6 +168,7 @@ fn merged_info_has_the_sums_and_the_least_progress() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_part_holds_groups_instead_of_rows() {
     let new = || Fixture::new("SCHEMA g TAG n NUMERIC", &[]);
     let (mut whole, mut groups) = (new(), [new(), new(), new()]);

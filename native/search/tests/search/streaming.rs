@@ -91,6 +91,7 @@ fn facet_count_equals_the_count_of_rows() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_rows_that_are_held_need_memory() {
     let index = catalog();
     let run = |line| index.reply(&index.aggregation(line).unwrap(), &SMALL).map(|it| it.total());

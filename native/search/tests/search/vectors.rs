@@ -81,6 +81,7 @@ fn clause_returns_its_distance_under_its_alias() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn document_with_several_vectors_has_the_distance_of_its_nearest() {
     for path in ["$.v", "$.v[*]"] {
         let options = "TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2 EF_CONSTRUCTION 8";

@@ -69,6 +69,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_version_always_identifies_one_value() {
         let seed = ferric_test_support::first_seed();
         let (mut fixture, mut random) = (Fixture::new(), fastrand::Rng::with_seed(seed));

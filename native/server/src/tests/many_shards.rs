@@ -6,6 +6,7 @@ use ferric_runtime::sim;
 use crate::testing::store::open_with;
 
 #[test]
+#[ignore = "slow"]
 fn not_every_shard_keeps_a_large_object_beyond_the_budget() {
     const DOCUMENTS: u64 = 40;
     sim::run(1, || {

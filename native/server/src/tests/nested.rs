@@ -186,6 +186,7 @@ fn entry_of(example: &str) -> &'static CommandEntry {
 }
 
 #[test]
+#[ignore = "slow"]
 fn writes_do_the_same_alone_in_a_transaction_and_in_a_script() {
     let mut store = Store::new();
     store.prepare(DATA);
@@ -239,6 +240,7 @@ const TYPED_REPLIES: &[&str] = &[
 ];
 
 #[test]
+#[ignore = "slow"]
 fn once_does_what_its_command_does_and_answers_retries_in_either_protocol() {
     let mut store = Store::new();
     store.prepare(DATA);

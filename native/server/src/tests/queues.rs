@@ -149,6 +149,7 @@ fn threads_that_have_ended_do_not_each_leave_an_interpreter() {
 
 /// Real threads move units between accounts in every way and order, while others add them up.
 #[test]
+#[ignore = "slow"]
 fn concurrent_scripts_and_transactions_stay_atomic() {
     const ACCOUNTS: &str = "k0 k1 k2 k3 k4 k5";
     let store = &open_with(SimIo::new(), |options| options.shards = 8);

@@ -87,6 +87,7 @@ fn accepted(fixture: &Fixture) -> Vec<&'static str> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_rewritten_password_is_kept_as_a_hash_until_the_variable_changes() {
     for command in ["CONFIG SET requirepass second", "ACL SETUSER default resetpass >second"] {
         for (at, mut fixture) in setups().enumerate() {

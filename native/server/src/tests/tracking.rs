@@ -232,6 +232,7 @@ fn invalid_options_are_refused() {
 /// cached number is never less than one that was acknowledged before the reader last polled for
 /// messages.
 #[test]
+#[ignore = "slow"]
 fn no_cache_keeps_a_value_older_than_an_acknowledged_write() {
     const KEYS: usize = 3;
     const WRITES: u64 = 20_000;

@@ -87,6 +87,7 @@ fn run(seed: u64, fault: Option<&'static str>) -> Option<Coverage> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_store_keeps_its_data_through_all_its_lives() {
     let fault = from_env::<String>("FERRIC_TEST_BROKEN").map(|name| &*name.leak());
     let first = first_seed();

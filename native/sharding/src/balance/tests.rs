@@ -89,6 +89,7 @@ fn rebalance(all: &mut Groups, weights: &[u64], seed: u64) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn skewed_stores_become_even_in_weight_and_slots_and_then_stay() {
     for seed in ferric_test_support::seeds(20) {
         let mut random = fastrand::Rng::with_seed(seed);

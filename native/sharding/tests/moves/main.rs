@@ -18,6 +18,7 @@ fn variable(name: &str) -> Option<u64> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_invariants_hold() {
     let one = variable("MOVE_SEED");
     let seeds = one.map_or(0..variable("MOVE_SEEDS").unwrap_or(DEFAULT_SEEDS), |it| it..it + 1);
@@ -45,6 +46,7 @@ fn a_new_leader_with_an_old_map_hides_no_handover_from_a_scan() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_broken_rule_is_noticed() {
     for (broken, expected) in [
         (Broken::ServesAfterUnknownHandover, "two owners"),

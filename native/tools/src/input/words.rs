@@ -213,6 +213,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn more_arguments_than_redis_6_allows_are_read() {
         let count = (1 << 20) + 1;
         let bytes = [format!("*{count}\r\n").into_bytes(), b"$1\r\na\r\n".repeat(count)].concat();

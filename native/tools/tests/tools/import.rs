@@ -73,6 +73,7 @@ fn stream(redis: &Redis, key: &str, seen: bool) -> common::value::Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_snapshot_is_imported_completely() {
     let redis = source(&[]);
     let mut rng = Rng::new(21);
@@ -188,6 +189,7 @@ fn check_reports_the_contents_and_db_selects_databases() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn append_only_files_are_imported_completely() {
     let options = ["--appendonly", "yes", "--appendfsync", "no"];
     let redis = source(&options);

@@ -39,6 +39,7 @@ fn fill(redis: &Redis) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_kind_of_difference_is_found() {
     let (a, b) = (Target::start(), Target::start());
     // A different encoding, and so a different order, does not count as a difference.

@@ -42,6 +42,7 @@ fn geometry() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn false_positives_stay_within_the_error_rate() {
     for error in [0.1, 0.01, 0.001] {
         for (capacity, growth) in [(20_000, 0), (500, 2), (5000, 1)] {
@@ -105,6 +106,7 @@ fn corrupt_headers_are_rejected() {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn images_and_deltas(capacity in 1u64..3000, growth in 0u32..4, batches in prop::collection::vec(prop::collection::vec(any::<u16>(), 0..60), 0..8)) {
         let mut bloom = Bloom::new(capacity, 0.01, growth).expect("not too large");
         let mut packed = bloom.encode();

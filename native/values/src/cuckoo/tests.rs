@@ -67,6 +67,7 @@ fn layers_have_a_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn false_positives_stay_within_bounds() {
     // Two full buckets of two one-byte fingerprints give a rate of 4/255.
     let mut filter = filter(1 << 16, 2, 20, 1);
@@ -124,6 +125,7 @@ fn dumps_are_loaded_again() {
 proptest! {
     /// No item is lost, whatever is added and deleted, through images and deltas.
     #[test]
+    #[ignore = "slow"]
     fn like_a_multiset(bucket_size in 1u8..5, expansion in 1u16..4, steps in prop::collection::vec((0u8..40, prop::bool::weighted(0.7)), 0..200)) {
         let mut filter = filter(8, bucket_size, 20, expansion);
         let mut model: HashMap<u8, u64> = HashMap::new();

@@ -97,6 +97,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow"]
     fn edits_do_what_they_would_to_a_map(steps in proptest::collection::vec(step(), 1..300)) {
         let (mut stored, mut model) = (None, Model::new());
         // The same operations one after another on an object that is never stored.

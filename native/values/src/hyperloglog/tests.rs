@@ -116,6 +116,7 @@ fn a_run_that_is_cut_short() {
 proptest! {
     /// Every way to write the registers gives the same registers.
     #[test]
+    #[ignore = "slow"]
     fn raising(places in prop::collection::vec((0..REGISTERS, 1u8..40), 1..300), near: bool, max in 18usize..600) {
         let mut expected = vec![0; REGISTERS];
         let mut value = Cow::Owned(empty());

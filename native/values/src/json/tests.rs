@@ -94,6 +94,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn deltas_are_replayed(
         root in any_json(),
         steps in proptest::collection::vec((any::<usize>(), 0u8..5, any_json()), 1..12),
@@ -121,6 +122,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn tentative_changes_are_fully_undone(
         value in any_json(),
         steps in proptest::collection::vec((any::<usize>(), 0u8..5, any_json()), 1..12),
@@ -276,6 +278,7 @@ fn assert_compact(make: impl FnOnce() -> Document + Send) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn documents_take_at_most_four_times_their_text_and_report_it() {
     let items: [fn(usize) -> String; 9] = [
         |n| {

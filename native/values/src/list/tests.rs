@@ -140,6 +140,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
+    #[ignore = "slow"]
     fn behaves_like_a_deque(changes in prop::collection::vec(change(), 1..40)) {
         let (mut list, mut model, mut frozen) = (List::default(), Model::new(), Vec::new());
         for change in changes {

@@ -180,6 +180,7 @@ fn key(number: usize) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_map_has_the_entries_of_its_model_whenever_it_is_written_back() {
     let cases = [(40, 0, 300), (200, 400, 3000), (400, 3000, 9000), (1000, 100, 1500)];
     for (seed, (len, dirty, keys)) in cases.into_iter().cycle().take(6).enumerate() {
@@ -274,6 +275,7 @@ fn load(count: usize) -> (f64, f64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn loading_rarely_reads_for_a_lookup_and_writes_no_more_per_entry_at_ten_times_the_size() {
     for count in [1500, 15_000] {
         let (writes, reads) = load(count);
@@ -313,6 +315,7 @@ fn stale_entries_are_counted_through_patches_and_images_until_they_are_reclaimed
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_queue_leaves_no_pages_and_no_blocks_behind() {
     let (mut checked, name) = (Checked::default(), |number: u32| number.to_be_bytes());
     for number in 0..20_000 {

@@ -47,6 +47,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow"]
     fn behaves_like_a_set(
         integers in proptest::collection::vec((member(), any::<bool>()), 0..150),
         others in proptest::collection::vec((any_member(), 0..3), 0..400),

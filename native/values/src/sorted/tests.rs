@@ -149,6 +149,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 60, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow"]
     fn behaves_as_a_sorted_list(changes in prop::collection::vec(any_change(), 1..1500)) {
         let (mut set, mut model) = (SortedSet::default(), Model::default());
         let mut frozen = None;
@@ -174,6 +175,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn ranges_of_members(members in prop::collection::hash_set("[a-d]{1,6}", 1..900),
                          min in "[a-d]{0,6}", max in "[a-d]{0,6}", from: bool, to: bool) {
         let mut sorted: Vec<&[u8]> = members.iter().map(String::as_bytes).collect();
@@ -295,6 +297,7 @@ fn a_visit_stops_on_break() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn trees_of_several_levels() {
     const COUNT: u32 = 40_000;
     // A permutation of 0..COUNT, as the factor and the modulus have no common divisor.

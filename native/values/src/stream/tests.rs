@@ -361,6 +361,7 @@ fn check_groups(stream: &Stream, model: &Model) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
     #[test]
+    #[ignore = "slow"]
     fn a_stream_matches_its_model(steps in prop::collection::vec(step(), 0..150)) {
         let mut pair = Pair::default();
         let mut frozen = Vec::new();

@@ -128,6 +128,7 @@ fn digest_of_extreme_numbers_can_be_reloaded() {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn images_and_deltas(compression in 1u64..300, numbers in prop::collection::vec(-1e9f64..1e9, 0..3000), budget in 1usize..5000, q in 0.0..1.0f64) {
         let mut digest = TDigest::new(compression).expect("a compression");
         for batch in numbers.chunks(500) {

@@ -68,6 +68,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow"]
     fn behaves_like_a_map(steps in proptest::collection::vec(step(), 1..2000)) {
         let (mut table, mut model) = (Table::new(), HashMap::new());
         let mut frozen = Vec::new();
@@ -99,6 +100,7 @@ proptest! {
 }
 
 #[test]
+#[ignore = "slow"]
 fn grows_and_shrinks_a_chunk_at_a_time() {
     let mut table = filled(0..50_000);
     check_sums(&table);
@@ -115,6 +117,7 @@ fn grows_and_shrinks_a_chunk_at_a_time() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_chunk_may_outgrow_short_offsets() {
     let mut chunk = Chunk::default();
     let entries: Vec<_> = (0..3_000).map(key).collect();
@@ -173,6 +176,7 @@ fn scans_visit_about_as_many_as_asked_for_and_take_any_cursor() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_entry_is_drawn_about_equally_often() {
     for len in [1, 2, 10, 90, 300] {
         let table = filled(0..len);

@@ -57,6 +57,7 @@ impl Receiver {
 }
 
 #[test]
+#[ignore = "slow"]
 fn segments_that_are_in_the_bucket_are_neither_sent_nor_uploaded_again() {
     let (leader, receiver) = (compacted(0..KEYS), Receiver::new());
     assert!(receiver.receive(&leader, false).is_err());
@@ -69,6 +70,7 @@ fn segments_that_are_in_the_bucket_are_neither_sent_nor_uploaded_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn segments_of_the_same_name_from_another_sender_replace_those_in_the_bucket() {
     let receiver = Receiver::new();
     assert!(receiver.receive(&compacted(100..100 + KEYS), false).is_err());

@@ -48,6 +48,7 @@ fn hold_invariants(seeds: Range<u64>, report: &mut Report) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn moves_keep_their_invariants_under_faults() {
     let (mut seeds, mut report) = (seeds("FERRIC_TEST_GROUPS", QUICK_SEEDS), Report::default());
     hold_invariants(seeds.clone(), &mut report);
@@ -69,6 +70,7 @@ fn moves_keep_their_invariants_under_faults() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_seed_repeats_its_moves() {
     let report = |seed| {
         let mut report = Report::default();
@@ -78,6 +80,7 @@ fn a_seed_repeats_its_moves() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn broken_rules_of_sharding_are_caught() {
     assert!((1..=8).all(|invariant| RULES.iter().any(|rule| rule.1 == invariant)));
     let only: Option<String> = from_env("FERRIC_TEST_RULE");

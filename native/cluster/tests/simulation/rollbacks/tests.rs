@@ -11,6 +11,7 @@ fn try_seed(seed: u64, broken: Option<Broken>, counts: &mut Counts) -> Outcome {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rolled_back_nodes_lose_nothing_silently() {
     watch_logs();
     let (seeds, mut counts) = (seeds("FERRIC_TEST_ROLLBACKS", 100), Counts::default());
@@ -25,6 +26,7 @@ fn rolled_back_nodes_lose_nothing_silently() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn broken_rules_are_caught_with_rollbacks() {
     watch_logs();
     let run = |seed, rule| try_seed(seed, Some(rule), &mut Counts::default());

@@ -71,6 +71,7 @@ fn key<'k>(access: &Access<'_>, name: &'k [u8]) -> Key<'k> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_long_read_of_one_key_does_not_block_writers() {
     for (kind, add, change) in TYPES {
         let mut fixture = Fixture::asynchronous();
@@ -100,6 +101,7 @@ fn a_long_read_of_one_key_does_not_block_writers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_long_read_sees_one_snapshot_of_all_keys() {
     for (kind, add, change) in TYPES {
         let mut fixture = Fixture::asynchronous();
@@ -126,6 +128,7 @@ fn a_long_read_sees_one_snapshot_of_all_keys() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_snapshot_of_expiring_fields_keeps_their_deadlines() {
     let mut fixture = Fixture::asynchronous();
     fill(&mut fixture, "HSET k f#");

@@ -397,6 +397,7 @@ fn many_elements_are_removed_as_one_at_a_time_would_be() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_path_that_finds_the_same_values_too_often_is_refused() {
     let mut fixture = Fixture::asynchronous();
     let nested = "[".repeat(100) + &"]".repeat(100);

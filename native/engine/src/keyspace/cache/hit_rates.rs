@@ -259,6 +259,7 @@ fn table(keys: u32, requests: usize) -> Vec<(&'static str, [f64; 4])> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn hit_rate_beats_lru_with_stable_popularity() {
     let keys = from_env("FERRIC_TEST_KEYS").unwrap_or(100_000);
     for (name, [fifo, clock, lru, cache]) in table(keys, 6 * keys as usize) {

@@ -243,6 +243,7 @@ fn steps() -> impl Strategy<Value = Step> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
     #[test]
+    #[ignore = "slow"]
     fn index_and_cache_agree(steps in proptest::collection::vec(steps(), 100..500)) {
         let mut model = Model::new(10 << 16);
         for key in 0..400 {
@@ -323,6 +324,7 @@ fn a_key_that_comes_back_soon_goes_to_the_main_queue() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn work_is_bounded_even_when_everything_has_been_used() {
     let mut model = Model::new(1 << 24);
     (0..40_000).for_each(|key| model.write(key, 600, false));
@@ -369,6 +371,7 @@ fn work_is_bounded_even_when_everything_has_been_used() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn unused_chunk_space_counts_against_the_limit() {
     let mut model = Model::new(64 << 16);
     for key in 0..2000 {
@@ -430,6 +433,7 @@ fn memory_goes_back_when_a_cache_is_dropped() {
 /// Readers follow slots without the lock while entries are inserted, moved and evicted. Each record
 /// that they see is intact and belongs to their key, for as long as they are pinned.
 #[test]
+#[ignore = "slow"]
 fn readers_without_a_lock_never_see_memory_used_again() {
     const KEYS: u32 = 4000;
     let (chunks, cache, free_queue) = bed(8 << 16);

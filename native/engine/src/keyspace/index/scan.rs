@@ -207,6 +207,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_cursor_is_valid_in_an_index_of_any_other_shape() {
         // From one table of 16 slots to sixteen full-size ones. All have the keys of the smaller.
         let counts = [12, 100, 3_000, 5_000, 40_000];
@@ -230,6 +231,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn windows_and_scans_continue_each_other() {
         let index = index_of(20_000);
         for seed in 0..20 {

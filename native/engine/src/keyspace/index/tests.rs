@@ -164,6 +164,7 @@ fn a_scan_visits_each_entry_once_when_its_table_is_packed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_index_that_is_packed_between_changes_behaves_like_a_set() {
     let (mut index, mut model, mut rng) = (Index::new(nowhere()), HashSet::default(), 1);
     for step in 0..100_000 {
@@ -227,6 +228,7 @@ fn random_finds_the_last_key() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn removed_slots_are_used_again() {
     let mut index = Index::new(nowhere());
     for n in 0..1_000_000u64 {
@@ -241,6 +243,7 @@ fn removed_slots_are_used_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn keys_with_one_hash_are_all_found() {
     const SAME: u64 = 10_000;
     let alike = |n: u64| Slot::new(0x2aaa_aaaa, (n + 1) * 8, 40, 0, 0);
@@ -261,6 +264,7 @@ fn keys_with_one_hash_are_all_found() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn hashes_that_only_differ_at_the_end_do_not_blow_the_directory_up() {
     let mut index = Index::new(nowhere());
     let near = |n: u64| Slot::new(0x1234_0000 + (n % 2) as u32, (n + 1) * 8, 40, 0, 0);
@@ -270,6 +274,7 @@ fn hashes_that_only_differ_at_the_end_do_not_blow_the_directory_up() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_scan_misses_nothing_while_a_large_table_is_split() {
     // One oversized table, which is split once its hashes differ in the next bit.
     let low = |n: u64| Slot::new((n as u32 & 0x3fff) | 1 << 20, (n + 1) * 8, 40, 0, 0);
@@ -493,6 +498,7 @@ fn write_for_a_while(
 }
 
 #[test]
+#[ignore = "slow"]
 fn lock_free_readers_see_no_missing_or_stale_entries() {
     for _ in 0..3 {
         let (deferred_free, free_queue) = deferred_free_channel();

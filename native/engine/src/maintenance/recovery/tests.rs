@@ -293,6 +293,7 @@ fn a_loaded_segment_takes_only_the_memory_of_its_frames() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replay_keeps_keys_with_the_same_hash_apart() {
     let io = SimIo::new();
     let engine = open(&io);

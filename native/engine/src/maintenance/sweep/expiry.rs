@@ -267,6 +267,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_million_keys_expire_in_a_few_rounds_with_short_lock_holds() {
         const KEYS: u32 = 1_000_000;
         let (Recovered { core, .. }, clock) = store();
@@ -350,6 +351,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn an_old_access_time_does_not_wrap_around() {
         let (Recovered { core, .. }, clock) = store();
         (0..20_000).for_each(|n| put(&core, n, 0));

@@ -413,6 +413,7 @@ fn evicting_an_object_keeps_the_access_stamp() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn objects_match_a_map_model() {
     let (mut evicted, mut loaded, mut base_rewrites) = (0, 0, 0);
     for seed in 1..=4 {

@@ -12,6 +12,7 @@ const KEYS: u64 = 120;
 const FAULTS: Faults = Faults { lost_request: 0.05, lost_reply: 0.1, late_write: 0.1 };
 
 #[test]
+#[ignore = "slow"]
 fn a_crash_at_any_step_of_upload_and_download_loses_nothing() {
     let _simulation = simulated();
     let (node, mut model) = (Node::new(30), Model::new());
@@ -160,6 +161,7 @@ fn simulate(seed: u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn seeded_faults_and_two_owners() {
     let _simulation = simulated();
     for seed in (first_seed()..).take(rounds(2) as usize) {

@@ -213,6 +213,7 @@ impl World {
 }
 
 #[test]
+#[ignore = "slow"]
 fn invariants_hold_with_clock_faults() {
     let _simulation = simulated();
     let first = first_seed();

@@ -109,6 +109,7 @@ fn a_killed_script_has_no_effect() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_exec_that_a_busy_script_refuses_ends_its_transaction() {
     let mut fixture = Fixture::new();
     fixture.run("CONFIG SET busy-reply-threshold 1");

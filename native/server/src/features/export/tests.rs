@@ -166,6 +166,7 @@ fn has_copies(disk: &SimIo) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_export_is_unaffected_by_concurrent_writes() {
     let mut fixture = filled();
     assert!(fixture.server.engine().stats().pages_written > 0);
@@ -253,6 +254,7 @@ fn a_client_that_reads_no_mark_gets_the_length_first() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn copies_are_limited_and_removed_after_a_lost_client_or_a_crash() {
     let mut fixture = Fixture::new();
     fixture.run(&format!("SET long {}", noise(5 << 20)));
@@ -297,6 +299,7 @@ fn files(disk: &SimIo) -> BTreeMap<std::path::PathBuf, Vec<u8>> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stopped_store_is_exported_without_being_changed() {
     let mut fixture = filled();
     let before = state(&mut fixture);

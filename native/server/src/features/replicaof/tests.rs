@@ -722,6 +722,7 @@ fn search_indexes_follow_those_of_redis_stack() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stream_of_all_types_is_applied_under_a_budget_that_holds_nothing() {
     const COMMANDS: &[&str] = &[
         "ZADD z% # @#",

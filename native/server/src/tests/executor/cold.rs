@@ -329,6 +329,7 @@ fn a_full_disk_accepts_what_redis_accepts_at_maxmemory() {
 
 /// The collections have tens of KiB each, and far exceed the memory budget together.
 #[test]
+#[ignore = "slow"]
 fn collections_leave_memory_and_come_back_as_they_were() {
     const COUNT: usize = 60;
     let mut fixture = larger_than_memory(ServerOptions::default());

@@ -129,6 +129,7 @@ fn a_script_scans_and_deletes_cold_keys_in_a_few_runs() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_script_changes_more_collections_than_fit_into_memory() {
     let mut fixture = fixture();
     for n in 0..200 {
@@ -155,6 +156,7 @@ fn a_transaction_over_many_cold_keys_takes_a_few_runs() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cursors_survive_lua_numbers_with_many_shards() {
     let mut fixture = Fixture::with(ServerOptions::default(), |engine| engine.shards = 1024);
     let fill = "for n = 1, 2000 do

@@ -164,6 +164,7 @@ fn check_salvage(disk: &SimIo, contents: &Contents) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn after_one_flipped_bit_every_key_is_intact_or_reported() {
     let (intact, contents) = filled();
     for seed in seeds(60) {

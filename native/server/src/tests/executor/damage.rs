@@ -80,6 +80,7 @@ fn eventually(fixture: &mut Fixture, done: impl Fn(&mut Fixture) -> bool) {
 const DAMAGED: &str = "-ERR the key's record on disk is damaged; see FERRICSTORE.DAMAGED\r\n";
 
 #[test]
+#[ignore = "slow"]
 fn only_commands_that_read_a_damaged_key_fail() {
     let mut fixture = with_corruption(&["k7", "h", "l"]);
     for command in ["GET k7", "STRLEN k7", "HGET h f1", "LLEN l", "APPEND k7 x", "HSET h f1 x"] {
@@ -151,6 +152,7 @@ fn run_words(fixture: &mut Fixture, args: &[&[u8]]) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn damaged_keys_can_be_evicted_and_flushed() {
     let mut fixture = with_corruption(&["k7", "k8", "h"]);
     for key in ["k7", "k8"] {

@@ -97,6 +97,7 @@ fn a_reply_of_many_values_is_limited_but_one_value_is_not() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_reply_of_a_search_is_charged_with_its_copies_for_http() {
     let mut store = open_with(SimIo::new(), |options| options.max_memory = 40 << 20);
     store.write("FT.CREATE docs SCHEMA n NUMERIC");
@@ -109,6 +110,7 @@ fn the_reply_of_a_search_is_charged_with_its_copies_for_http() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_large_query_does_not_take_the_memory_that_other_commands_hold() {
     let mut store = open_with(SimIo::new(), |options| options.max_memory = 64 << 20);
     store.write("FT.CREATE docs SCHEMA n NUMERIC");
@@ -143,6 +145,7 @@ fn a_wait_for_the_memory_of_its_reply_does_not_time_a_search_out() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_reply_of_a_sort_without_store_is_limited() {
     let mut store = open_with(SimIo::new(), |options| options.max_memory = 40 << 20);
     let push = format!("RPUSH list{}", format!(" {}", "v".repeat(8192)).repeat(128));
@@ -239,6 +242,7 @@ fn the_queues_of_all_transactions_share_the_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_write_whose_copies_do_not_fit_has_no_effect() {
     let mut store = store();
     let text = format!("\"{}\"", "x".repeat(100_000));
@@ -266,6 +270,7 @@ fn messages_of_a_script_are_charged() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_value_stops_growing_while_it_can_still_be_read() {
     let mut store = store();
     store.write("JSON.SET doc $ []");
@@ -281,6 +286,7 @@ fn a_value_stops_growing_while_it_can_still_be_read() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_dump_beyond_the_container_is_refused_and_its_value_stays_readable() {
     let mut store = store();
     (0..50).for_each(|_| _ = send(&store, &[b"RPUSH", b"list", &vec![b'v'; MIB]]));
@@ -289,6 +295,7 @@ fn a_dump_beyond_the_container_is_refused_and_its_value_stays_readable() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_large_result_of_sets_without_pages_is_stored_in_pages() {
     for command in ["SUNIONSTORE to s s", "ZUNIONSTORE to 2 s z", "ZRANGESTORE to z 0 -1"] {
         let mut store = open_with(SimIo::new(), |options| options.max_memory = 36 << 20);

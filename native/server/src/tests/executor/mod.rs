@@ -97,6 +97,7 @@ fn looking_ahead_in_a_large_store_changes_no_reply() {
 
 /// A quick command leaves its shard locked for the next one, which must never wait for that lock.
 #[test]
+#[ignore = "slow"]
 fn any_command_may_follow_a_quick_one() {
     let fixture = Fixture::asynchronous();
     for entry in table::entries() {

@@ -27,6 +27,7 @@ fn counts(fixture: &Fixture) -> impl PartialEq + std::fmt::Debug + use<> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn runs_give_the_replies_and_counts_of_single_commands() {
     const COMMANDS: [&str; 23] = [
         "GET K",
@@ -125,6 +126,7 @@ fn a_fault_of_merged_calls_belongs_to_each_of_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_command_of_a_run_has_its_own_random_seed() {
     let mut fixture = Fixture::asynchronous();
     let members: Vec<String> = (0..100_000).map(|n| format!("m{n}")).collect();

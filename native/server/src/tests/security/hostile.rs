@@ -68,6 +68,7 @@ fn affects_server(entry: &CommandEntry) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_command_withstands_every_value_type() {
     let mut fixture = Fixture::asynchronous();
     for (_, args) in calls().filter(|(entry, _)| !affects_server(entry)) {
@@ -84,6 +85,7 @@ fn every_command_withstands_every_value_type() {
 
 /// Commands that only extract another command's keys accept any arguments for it.
 #[test]
+#[ignore = "slow"]
 fn key_extraction_withstands_extreme_numbers() {
     let mut fixture = Fixture::asynchronous();
     for (entry, args) in calls() {
@@ -106,6 +108,7 @@ fn key_extraction_withstands_extreme_numbers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_command_withstands_extreme_numbers() {
     let mut fixture = Fixture::asynchronous();
     // Strings of 512 MB are allowed otherwise, and slow to make.

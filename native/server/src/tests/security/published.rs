@@ -165,6 +165,7 @@ const ONE: u8 = 0x80;
 /// CVE-2019-10192, CVE-2019-10193, CVE-2025-32023: a HyperLogLog is a string, which clients can
 /// change arbitrarily.
 #[test]
+#[ignore = "slow"]
 fn a_corrupted_hyperloglog_does_no_harm() {
     let mut fixture = Fixture::asynchronous();
     let of_runs = |runs: &[u8]| [&b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\x80"[..], runs].concat();

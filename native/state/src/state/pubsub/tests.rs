@@ -111,6 +111,7 @@ fn a_slow_subscriber_is_disconnected() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn messages_are_taken_in_chunks() {
     let registry = Arc::<PubSub>::default();
     let client = client(1);

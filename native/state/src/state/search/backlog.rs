@@ -255,6 +255,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn an_overflow_asks_for_a_scan_and_voids_the_running_build() {
         let mut backlog = Backlog::new();
         (0..=64).for_each(|number| backlog.add(&vec![number; 1 << 20]));

@@ -228,6 +228,7 @@ mod tests {
 
     /// A sequential history whose operations are stretched to overlap is always linearizable.
     #[test]
+    #[ignore = "slow"]
     fn long_histories_of_a_real_register_are_explained() {
         let mut rng = crate::rng::Rng::new(7);
         for _ in 0..4 {

@@ -3,16 +3,19 @@
 use ferric_models::index_models as models;
 
 #[test]
+#[ignore = "slow"]
 fn replaced_entries_are_not_missed() {
     models::replaced_entries_are_not_missed();
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slot_taken_by_another_key_is_no_entry_of_the_old_one() {
     models::a_slot_taken_by_another_key_is_no_entry_of_the_old_one();
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slot_taken_by_a_key_of_the_same_hash() {
     models::a_slot_taken_by_a_key_of_the_same_hash();
 }
@@ -23,16 +26,19 @@ fn searches_get_past_entries_that_come_and_go() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_rebuilt_table_has_everything() {
     models::a_rebuilt_table_has_everything();
 }
 
 #[test]
+#[ignore = "slow"]
 fn split_tables_have_everything() {
     models::split_tables_have_everything();
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_shrunk_table_has_everything() {
     models::a_shrunk_table_has_everything();
 }

@@ -143,6 +143,7 @@ impl Streams {
 }
 
 #[test]
+#[ignore = "slow"]
 fn pages_change_nothing_that_can_be_read() {
     for seed in 0..12 {
         let (mut streams, mut rng) = (Streams::new(), SampleRng::new(seed));

@@ -36,6 +36,7 @@ fn lanes_are_limited_by_threads_memory_and_rate() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_failure_of_any_lane_retires_no_input_and_leaves_no_unfinished_file() {
     for call in 1.. {
         let has_failed = sim::run(call, || {

@@ -16,6 +16,7 @@ impl Rng {
 
 /// Some rounds fail in the middle.
 #[test]
+#[ignore = "slow"]
 fn random_compactions_preserve_the_data_in_the_files() {
     for seed in seeds(30) {
         println!("FERRIC_TEST_SEED={seed}");

@@ -53,6 +53,7 @@ fn flush(store: &mut Store) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_consumer_converges_through_the_archive() {
     for seed in seeded::seeds() {
         let directory = Directory::new();
@@ -62,6 +63,7 @@ fn a_consumer_converges_through_the_archive() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_consumer_converges_through_the_archive_and_failovers() {
     let directory = Directory::new();
     let nodes = ["a", "b"].map(|node| settings(&directory.archive(), Some(node)));

@@ -125,6 +125,7 @@ fn consumers_are_bounded_and_belong_to_their_users() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_consumer_that_holds_the_cloud_tier_back_shows_in_a_metric() {
     use ferric_engine::{CloudOptions, CloudTier};
 

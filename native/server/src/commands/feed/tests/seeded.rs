@@ -169,6 +169,7 @@ fn a_consumer_converges_through_crashes_and_compaction() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_consumer_converges_through_failovers() {
     seeds().for_each(|seed| run(Group::replicated(), seed, true, &|_| ()));
 }

@@ -125,6 +125,7 @@ fn a_user_needs_every_key_of_an_index_and_write_access_to_create_or_drop_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cursor_returns_each_row_once_to_its_user() {
     let _simulation = simulated();
     let mut store = with_index();

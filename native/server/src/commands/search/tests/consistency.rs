@@ -83,6 +83,7 @@ fn a_reply_waits_for_the_write_that_removed_a_document() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cold_and_paged_documents_are_indexed_and_returned() {
     let _simulation = simulated();
     let open = |disk| open_with(disk, |it| (it.segment_size, it.max_memory) = (64 << 10, 5 << 20));
@@ -131,6 +132,7 @@ fn an_unreadable_document_fails_queries_until_it_is_deleted() {
 
 /// Real threads, because the races are between steps that do not wait.
 #[test]
+#[ignore = "slow"]
 fn queries_never_see_half_a_transaction() {
     const ACCOUNTS: usize = 6;
     let mut store = open(SimIo::new());

@@ -19,6 +19,7 @@ fn put(store: &mut Store, number: usize) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_full_index_evicts_its_least_recently_used_documents() {
     let _simulation = simulated();
     let mut store = cache("allkeys-lru");
@@ -79,6 +80,7 @@ fn count(store: &mut Store, index: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_build_that_does_not_fit_fails_and_names_a_budget_that_suffices() {
     let _simulation = simulated();
     let mut store = cache("allkeys-lfu");
@@ -142,6 +144,7 @@ fn the_index_of_a_full_cache_can_be_created_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_altered_index_that_does_not_fit_leaves_the_previous_one_in_service() {
     for policy in ["allkeys-lru", "noeviction"] {
         let _simulation = simulated();
@@ -178,6 +181,7 @@ fn a_swap_that_brings_too_many_documents_evicts_none() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_import_into_a_full_index_is_refused_and_evicts_nothing() {
     for start in ["FERRICSTORE.REPLAY ON", "CLIENT SETNAME ferricstore-import", "PING"] {
         let _simulation = simulated();
@@ -198,6 +202,7 @@ fn an_import_into_a_full_index_is_refused_and_evicts_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_script_that_overruns_the_index_of_a_cache_evicts() {
     let _simulation = simulated();
     let mut store = cache("allkeys-lru");

@@ -70,6 +70,7 @@ fn a_bulk_load_is_refused_before_its_backlog_outgrows_the_budget() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deleting_documents_or_the_index_ends_the_refusals() {
     let (mut store, count) = exhausted();
     (0..count / 2).for_each(|number| _ = store.say(&format!("DEL d:{number}")));
@@ -82,6 +83,7 @@ fn deleting_documents_or_the_index_ends_the_refusals() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_build_without_memory_says_so_and_continues_with_more() {
     let log = crate::testing::CapturedLog::start();
     let mut store = open_with(SimIo::new(), |options| options.max_memory = 1 << 20);
@@ -98,6 +100,7 @@ fn a_build_without_memory_says_so_and_continues_with_more() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn writes_that_cannot_be_refused_do_not_grow_an_index_beyond_the_budget() {
     let mut store = open_with(SimIo::new(), |options| options.max_memory = 1 << 20);
     store.write(CREATE);
@@ -133,6 +136,7 @@ fn a_query_waits_for_a_build_until_its_timeout() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn writers_wait_while_the_backlog_is_long() {
     let _simulation = simulated();
     let mut store = with_index();

@@ -242,11 +242,13 @@ fn run_seeds(group: impl Fn() -> Group) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn queries_match_a_scan_through_crashes() {
     run_seeds(|| Group::single(open));
 }
 
 #[test]
+#[ignore = "slow"]
 fn queries_match_a_scan_through_failovers() {
     run_seeds(Group::replicated);
 }

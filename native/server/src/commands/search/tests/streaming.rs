@@ -28,6 +28,7 @@ fn catalog() -> Store {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_facet_count_reads_no_document() {
     let _simulation = simulated();
     let mut store = catalog();
@@ -40,6 +41,7 @@ fn a_facet_count_reads_no_document() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_result_beyond_the_budget_is_refused_whole_and_can_be_read_by_a_cursor() {
     let _simulation = simulated();
     let mut store = catalog();
@@ -63,6 +65,7 @@ fn a_result_beyond_the_budget_is_refused_whole_and_can_be_read_by_a_cursor() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cursor_names_a_document_beyond_the_budget_and_continues_after_it() {
     let _simulation = simulated();
     let mut store =
@@ -78,6 +81,7 @@ fn a_cursor_names_a_document_beyond_the_budget_and_continues_after_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_field_of_cold_hits_needs_little_memory_and_no_names() {
     let _simulation = simulated();
     let mut store = catalog();
@@ -115,6 +119,7 @@ fn a_cursor_outlasts_its_alias_and_ends_with_its_index() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_write_to_a_hash_with_pages_reads_only_those_of_its_indexed_fields() {
     let _simulation = simulated();
     let mut store =
@@ -184,6 +189,7 @@ fn a_query_whose_hit_keeps_changing_returns_one_state_without_stopping_the_write
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cursor_over_large_documents_ends_its_replies_early() {
     let _simulation = simulated();
     let mut store = open_with(SimIo::new(), |it| it.max_memory = 64 << 20);

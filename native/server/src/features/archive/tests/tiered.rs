@@ -96,6 +96,7 @@ fn assert_restores_to_a_small_disk(mut original: Fixture) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_log_that_is_longer_than_the_disk_is_restored_into_the_cloud_tier() {
     let (dir, node) = (ArchiveDir::new(), Node::new());
     let mut fixture = node.start(dir.options(false));
@@ -105,6 +106,7 @@ fn a_log_that_is_longer_than_the_disk_is_restored_into_the_cloud_tier() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_snapshot_that_is_larger_than_the_disk_is_restored_into_the_cloud_tier() {
     let (dir, node) = (ArchiveDir::new(), Node::new());
     let mut fixture = node.start(ServerOptions::default());

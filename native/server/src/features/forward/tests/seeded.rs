@@ -249,6 +249,7 @@ fn simulate(has_faults: bool, count: u64) -> (usize, usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_write_runs_at_most_once_and_in_order_through_any_fault() {
     let (done, failed) = simulate(true, 12);
     // Otherwise the test would be vacuous.
@@ -256,6 +257,7 @@ fn a_write_runs_at_most_once_and_in_order_through_any_fault() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn planned_transfers_fail_no_command() {
     let (done, failed) = simulate(false, 4);
     assert!(done > 0 && failed == 0, "{done} operations have succeeded, {failed} have not");

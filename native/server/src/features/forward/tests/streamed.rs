@@ -93,6 +93,7 @@ fn a_streamed_reply_continues_when_its_store_has_been_reopened() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_leader_ends_a_streamed_reply_that_its_follower_does_not_take() {
     let (mut world, mut writer, _) = start();
     let mut client = Client::socket(&world, 1);

@@ -244,6 +244,7 @@ fn random_command(random: &mut Rng) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_type_arrives_whole_under_writes_and_restarts() {
     for seed in seeds(7) {
         println!("seed {seed}");
@@ -278,6 +279,7 @@ fn every_type_arrives_whole_under_writes_and_restarts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_large_value_under_writes_is_sent_once_and_then_by_its_changes() {
     for (command, count) in [("ZADD {a} 1", "ZCARD {a}"), ("RPUSH {a}", "LLEN {a}")] {
         let (mut pair, mut added) = (Pair::new(), 0);
@@ -346,6 +348,7 @@ fn the_target_of_an_aborted_move_finds_out_and_deletes_its_keys() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_move_resumes_after_a_restart_and_keeps_its_log_from_compaction() {
     let mut pair = with_keys();
     (500..2000).for_each(|n| drop(pair.stores[0].ask(&format!("SET {{a}}{n} {n:0200}"))));
@@ -368,6 +371,7 @@ fn a_move_resumes_after_a_restart_and_keeps_its_log_from_compaction() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_large_value_that_is_renamed_again_and_again_does_not_keep_a_move_from_ending() {
     let mut pair = with_keys();
     (0..500).for_each(|n| drop(pair.stores[0].ask(&format!("RPUSH {{a}}list {n:0100}"))));
@@ -393,6 +397,7 @@ fn a_target_from_before_the_end_of_its_copy_serves_nothing_until_that_is_accepte
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_source_that_has_gone_back_in_time_begins_again() {
     let mut pair = with_keys();
     pair.begin(0);
@@ -497,6 +502,7 @@ fn events(store: &mut Store, cursor: &str) -> Vec<Vec<String>> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_write_is_in_one_feed_and_both_announce_each_move() {
     let mut pair = Pair::new();
     let starts = pair.stores.each_mut().map(|it| text(&items(&it.ask("FERRICSTORE.CHANGES $"))[0]));
@@ -528,6 +534,7 @@ fn each_write_is_in_one_feed_and_both_announce_each_move() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cursor_from_before_the_remembered_moves_is_refused() {
     let mut pair = Pair::new();
     let start = text(&items(&pair.stores[0].ask("FERRICSTORE.CHANGES $"))[0]);

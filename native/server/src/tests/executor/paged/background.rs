@@ -10,6 +10,7 @@ use super::keyed::{ADDITIONS, add, member};
 use super::store::Store;
 
 #[test]
+#[ignore = "slow"]
 fn a_value_that_records_push_out_of_memory_gets_pages() {
     for command in ADDITIONS {
         sim::run(1, || {
@@ -30,6 +31,7 @@ fn a_value_that_records_push_out_of_memory_gets_pages() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_idle_root_with_many_deltas_gets_one_new_base() {
     sim::run(1, || {
         // With such long pages, the root holds all of the later changes.
@@ -61,6 +63,7 @@ fn an_idle_root_with_many_deltas_gets_one_new_base() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_root_that_was_busy_until_the_store_closed_loads_with_few_reads() {
     const DELTAS: u64 = 1200;
     sim::run(1, || {

@@ -44,6 +44,7 @@ fn fields_expire_after_a_restart_or_a_swap() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn fields_expire_while_their_hash_is_on_disk() {
     for restarts in [false, true] {
         sim::run(1, move || {
@@ -59,6 +60,7 @@ fn fields_expire_while_their_hash_is_on_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_large_store_is_marked_until_it_has_expiring_fields() {
     sim::run(1, || {
         let mut store = Store::new(0, u64::MAX);

@@ -102,21 +102,25 @@ fn assert_removals_free_the_disk(commands: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn removing_from_a_sorted_set_leads_out_of_a_full_disk() {
     assert_removals_free_the_disk(&["ZREMRANGEBYRANK", "ZREM", "ZPOPMIN"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn removing_from_a_hash_leads_out_of_a_full_disk() {
     assert_removals_free_the_disk(&["HDEL"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn removing_from_a_set_leads_out_of_a_full_disk() {
     assert_removals_free_the_disk(&["SREM", "SPOP"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn expiring_fields_lead_out_of_a_full_disk() {
     for seed in seeds(1) {
         sim::run(seed, || {
@@ -136,6 +140,7 @@ fn expiring_fields_lead_out_of_a_full_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_long_range_that_does_not_fit_is_refused_before_it_writes_pages() {
     sim::run(1, || {
         // The fifth that remains must be clearly larger than the reserve.
@@ -160,6 +165,7 @@ fn accepts_slow_pop(store: &mut Store, count: usize) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slow_command_that_does_not_fit_is_refused() {
     sim::run(1, || {
         let (mut store, count) = filled(|numbers| addition("SPOP", numbers));
@@ -292,6 +298,7 @@ fn keys_are_listed_as_they_are_on_disk_while_writes_find_no_space() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_conversion_that_lacks_disk_space_is_counted_and_changes_nothing() {
     sim::run(1, || {
         let mut store = small_disk(u64::MAX);

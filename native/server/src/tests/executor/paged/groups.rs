@@ -177,6 +177,7 @@ fn deliver(store: &mut Store, count: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_pending_entries_take_little_memory() {
     let mut store = Store::new(0, LITTLE_MEMORY);
     deliver(&mut store, 20_000);

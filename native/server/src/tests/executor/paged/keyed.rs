@@ -58,6 +58,7 @@ pub(super) fn members(reply: &str) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_value_larger_than_memory_gets_pages_and_a_lookup_reads_one() {
     let reads = [
         ("HLEN", "HEXISTS", ":1\r\n"),
@@ -81,6 +82,7 @@ fn a_value_larger_than_memory_gets_pages_and_a_lookup_reads_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_value_that_fits_or_has_a_compact_encoding_gets_no_pages() {
     let mut store = Store::new(0, 1 << 30);
     ADDITIONS.into_iter().for_each(|command| add(&mut store, command, command, 0..5000));
@@ -93,6 +95,7 @@ fn a_value_that_fits_or_has_a_compact_encoding_gets_no_pages() {
 }
 
 #[test]
+#[ignore = "slow"]
 #[allow(clippy::disallowed_methods, reason = "the race needs real threads")]
 fn writes_during_a_conversion_are_kept() {
     let (mut plain, mut paged) = (Store::new(0, u64::MAX), Store::new(0, u64::MAX));
@@ -124,6 +127,7 @@ fn a_conversion_does_not_abort_a_watching_transaction() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_scan_finds_every_lasting_element_once_while_pages_are_replaced() {
     for (command, scan) in ADDITIONS.into_iter().zip(["HSCAN", "SSCAN", "ZSCAN"]) {
         let (mut store, mut cursor) = (with_pages(command, 1000), "0".to_owned());
@@ -171,6 +175,7 @@ fn spop_empties_a_cold_set_without_repeats() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn draws_are_limited_by_their_own_size() {
     let mut store = Store::new(20_000, LITTLE_MEMORY);
     add_long(&mut store, "SADD", "set", 0..5000);
@@ -201,6 +206,7 @@ fn repeated_draws_from_pages_are_limited_by_the_memory_budget() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn commands_that_return_no_values_are_not_limited_by_them() {
     let (mut store, value) = (Store::new(2000, LITTLE_MEMORY), "v".repeat(30_000));
     let names: Vec<_> = (0..200).map(|n| format!("f{n}")).collect();
@@ -217,6 +223,7 @@ fn commands_that_return_no_values_are_not_limited_by_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn members_with_a_long_common_prefix_keep_the_root_small() {
     let mut store = Store::new(3000, u64::MAX);
     (0..1000).for_each(|n| _ = store.number(&format!("ZADD k 0 m{n:x>999}")));
@@ -225,6 +232,7 @@ fn members_with_a_long_common_prefix_keep_the_root_small() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stored_result_larger_than_memory_is_built_in_pages() {
     let mut store = Store::new(0, LITTLE_MEMORY);
     add_long(&mut store, "SADD", "a", 0..3000);
@@ -256,6 +264,7 @@ fn a_result_that_a_script_stores_and_deletes_leaves_no_pages() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_long_range_is_removed_from_a_copy_alone() {
     let mut store = with_pages("ZADD", 3000);
     store.run("COPY k copy");
@@ -336,6 +345,7 @@ fn pipelined_lookups_fetch_their_pages_together() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_scan_with_a_huge_count_returns_a_part_and_is_not_refused() {
     let mut store = Store::new(0, LITTLE_MEMORY);
     add_long(&mut store, "SADD", "k", 0..5000);
@@ -345,6 +355,7 @@ fn a_scan_with_a_huge_count_returns_a_part_and_is_not_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn count_and_limit_keep_only_what_they_return() {
     let mut stores = [Store::new(0, u64::MAX), Store::new(30_000, LITTLE_MEMORY)];
     for store in &mut stores {

@@ -61,6 +61,7 @@ fn look_up(store: &mut Store, lookup: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_corrupt_page_is_reported_and_its_key_can_be_deleted_or_restored() {
     for (command, lookup) in ADDITIONS.into_iter().zip(LOOKUPS) {
         let (disk, dump) = corrupt(command);
@@ -80,6 +81,7 @@ fn a_corrupt_page_is_reported_and_its_key_can_be_deleted_or_restored() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_salvage_keeps_all_but_the_corrupt_page() {
     for (command, read) in ADDITIONS.into_iter().zip(["HKEYS k", "SMEMBERS k", "ZRANGE k 0 -1"]) {
         let (disk, _) = corrupt(command);

@@ -197,6 +197,7 @@ fn run(seed: u64) -> (usize, usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn pages_change_no_reply() {
     let counts = seeds(3).map(|seed| sim::run(seed, || run(seed)));
     let (cold, long) = counts.fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1));

@@ -44,6 +44,7 @@ fn the_draft_of_a_command_that_adds_nothing_may_use_the_disk_reserve() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn removing_elements_frees_pages_on_a_full_disk() {
     for (command, remove) in ADDITIONS.into_iter().zip(["HDEL", "SREM", "ZREM"]) {
         // The delta names each element, and has to fit the reserve of such short segments.

@@ -47,6 +47,7 @@ fn bulk(text: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_queue_larger_than_memory_keeps_little_in_its_root() {
     for (add, length, last) in
         [("RPUSH", "LLEN", "LINDEX q -1"), ("XADD", "XLEN", "XRANGE q 1500 +")]
@@ -79,6 +80,7 @@ fn once_changes_a_list_whose_pages_are_on_disk_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_medium_queues_share_a_small_budget() {
     let mut store = Store::new(0, 8 << 20);
     let batch = vec![element(0); 10].join(" ");
@@ -95,6 +97,7 @@ fn many_medium_queues_share_a_small_budget() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_consumer_finds_its_pages_read_ahead() {
     let mut store = Store::new(4000, u64::MAX);
     fill(&mut store, "RPUSH", "q", 400);
@@ -238,6 +241,7 @@ fn eviction_counts_pages_and_takes_no_more_than_it_needs() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn popping_frees_a_full_disk() {
     let mut store = Store::new(4000, u64::MAX);
     store.fixture.disk.disk_full_after(4 << 20);

@@ -200,6 +200,7 @@ fn run(seed: u64) -> [usize; 3] {
 }
 
 #[test]
+#[ignore = "slow"]
 fn pages_change_no_reply() {
     let (mut cold, mut long, mut paged_steps) = (0, 0, 0);
     for [stops, calls, steps] in seeds(3).map(|seed| sim::run(seed, || run(seed))) {

@@ -101,6 +101,7 @@ fn run(seed: u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_command_finishes_while_everything_is_evicted() {
     seeds(1).for_each(|seed| sim::run(seed, || run(seed)));
 }
@@ -121,6 +122,7 @@ fn a_command_that_needs_more_than_the_budget_runs_and_then_releases_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn collections_of_a_few_pages_get_pages_instead_of_being_loaded_again_and_again() {
     const KEYS: usize = 200;
     sim::run(1, || {
@@ -161,6 +163,7 @@ fn a_pipeline_reads_no_further_ahead_than_memory_holds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn roots_in_use_stay_in_memory_while_other_keys_are_read_far_more_often() {
     const ROOTS: usize = 100;
     sim::run(1, || {

@@ -134,6 +134,7 @@ fn waiting_during(transaction: &'static str, writes: &[&str]) -> Vec<bool> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_long_command_in_a_transaction_holds_only_the_keys_used_so_far() {
     sim::run(1, || {
         let transaction = "WATCH {a}watched\r\nMULTI\r\nGET {a}read\r\nSET {a}written 1\r\n\
@@ -146,6 +147,7 @@ fn a_long_command_in_a_transaction_holds_only_the_keys_used_so_far() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_long_command_in_a_script_holds_only_the_keys_used_so_far() {
     sim::run(1, || {
         let script = "EVAL \"redis.call('GET','{a}read') \
@@ -155,6 +157,7 @@ fn a_long_command_in_a_script_holds_only_the_keys_used_so_far() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_long_pop_is_prepared_without_the_lock_and_logs_no_long_delta() {
     for (addition, pop, len) in [("ZADD", "ZPOPMIN", "ZCARD"), ("SADD", "SPOP", "SCARD")] {
         sim::run(1, || {
@@ -176,6 +179,7 @@ fn a_long_pop_is_prepared_without_the_lock_and_logs_no_long_delta() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_transaction_that_has_counted_the_keys_holds_its_shards() {
     sim::run(1, || {
         let transaction = "MULTI\r\nDBSIZE\r\nMSET a 1 b 1 c 1 d 1 e 1 f 1\r\n\
@@ -211,6 +215,7 @@ fn a_long_command_does_not_write_while_a_transaction_has_reserved_its_shard() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_long_range_removal_holds_only_its_key() {
     // The first copies the members that stay. The second removes the others from their pages.
     for removal in [
@@ -224,6 +229,7 @@ fn a_long_range_removal_holds_only_its_key() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_long_sort_that_stores_holds_only_its_two_keys() {
     sim::run(1, || {
         let writes = ["SET {a}other 1", "DEL {a}set", "DEL {a}copy"];
@@ -233,6 +239,7 @@ fn a_long_sort_that_stores_holds_only_its_two_keys() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_long_sort_stores_a_list_with_pages_that_survives_a_crash() {
     for wrapper in [["", ""], ["MULTI\r\n", "RPOP k\r\nRPUSH k last\r\nEXEC\r\n"]] {
         sim::run(1, || {

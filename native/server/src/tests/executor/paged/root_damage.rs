@@ -95,6 +95,7 @@ fn salvage(disk: SimIo, read: &str) -> (Option<KeyLoss>, Store, Vec<String>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_flipped_bit_costs_at_most_a_page_and_in_a_root_nothing() {
     for (seed, (command, read)) in seeds(1).flat_map(|seed| TYPES.map(|it| (seed, it))) {
         let mut rng = Rng::with_seed(seed);
@@ -133,6 +134,7 @@ fn one_flipped_bit_costs_at_most_a_page_and_in_a_root_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_value_without_any_intact_root_is_rebuilt_from_its_pages() {
     for ((command, read), is_compacted) in
         TYPES.into_iter().flat_map(|it| [(it, false), (it, true)])

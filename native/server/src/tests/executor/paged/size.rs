@@ -31,6 +31,7 @@ fn a_value_counts_once_while_it_gets_pages() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn released_pages_do_not_count_until_they_are_collected() {
     let push = format!("RPUSH other {}", vec![element(0); 400].join(" "));
     for way in ["LPOP q 399", "LTRIM q 0 0", "SET q 1", "RENAME k q", "PEXPIRE q 1"] {

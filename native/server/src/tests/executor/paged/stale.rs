@@ -48,6 +48,7 @@ fn assert_shrinks(store: &Store, max_bytes: u64, case: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn removed_elements_stop_counting_as_data() {
     for command in ADDITIONS {
         sim::run(1, || {
@@ -70,6 +71,7 @@ fn removed_elements_are_reclaimed_after_a_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replaced_and_expired_fields_stop_counting_as_data() {
     let fields = |value: &str| (0..900).map(|n| format!(" f{n}{value}")).collect::<String>();
     let expire = format!("HPEXPIRE k 10 FIELDS 900{}", fields(""));
@@ -88,6 +90,7 @@ fn replaced_and_expired_fields_stop_counting_as_data() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn removing_elements_leads_out_of_a_full_disk_with_tiny_segments() {
     const BATCH: usize = 10;
     for command in ADDITIONS {

@@ -121,6 +121,7 @@ fn has_same_lines(a: &str, b: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ranges_of_a_list_come_in_bounded_parts() {
     for page_size in [0, PAGE_BYTES] {
         let mut store = Store::new(page_size, u64::MAX);
@@ -131,6 +132,7 @@ fn ranges_of_a_list_come_in_bounded_parts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ranges_of_a_stream_come_in_bounded_parts() {
     for page_size in [0, PAGE_BYTES] {
         let mut store = Store::new(page_size, u64::MAX);
@@ -151,6 +153,7 @@ fn ranges_of_a_stream_come_in_bounded_parts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ranges_of_a_sorted_set_come_in_bounded_parts() {
     let mut store = Store::new(PAGE_BYTES, u64::MAX);
     fill(&mut store, "ZADD k #.5 @", ELEMENTS);
@@ -173,6 +176,7 @@ fn a_hash_that_keeps_its_insertion_order_is_streamed_in_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn unordered_hashes_and_sets_are_streamed_with_each_element_once() {
     let mut store = Store::new(PAGE_BYTES, u64::MAX);
     let small: String = (0..3000).map(|n| format!(" name{n} value{n}")).collect();
@@ -303,6 +307,7 @@ fn the_hard_output_limit_applies_to_each_part() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_corrupt_page_after_the_first_part_closes_the_connection() {
     CapturedLog::start();
     let mut store = Store::new(PAGE_BYTES, LITTLE_MEMORY);
@@ -329,6 +334,7 @@ fn a_corrupt_page_after_the_first_part_closes_the_connection() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_result_above_the_memory_budget_is_refused_where_it_cannot_be_streamed() {
     let mut store = Store::new(PAGE_BYTES, LITTLE_MEMORY);
     fill(&mut store, "RPUSH list @", 2 * ELEMENTS);

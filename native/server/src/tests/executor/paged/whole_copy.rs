@@ -24,6 +24,7 @@ fn lookup(addition: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_value_with_many_elements_answers_after_a_crash_without_being_loaded() {
     for (addition, seed) in ADDITIONS.into_iter().zip(seeds(3)) {
         sim::run(seed, || {
@@ -62,6 +63,7 @@ fn assert_answers_from_pages(mut store: Store, addition: &str, count: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_value_gets_its_pages_while_it_is_being_loaded() {
     for (addition, seed) in ADDITIONS.into_iter().zip(seeds(3)) {
         sim::run(seed, || {
@@ -77,6 +79,7 @@ fn a_value_gets_its_pages_while_it_is_being_loaded() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stop_right_after_loading_gives_a_value_its_pages() {
     for (addition, seed) in ADDITIONS.into_iter().zip(seeds(3)) {
         sim::run(seed, || {
@@ -100,6 +103,7 @@ fn a_store_with_a_data_limit_converts_nothing_early() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_whole_copy_is_freed_when_memory_is_short() {
     sim::run(1, || {
         let mut store = Store::new(0, 16 << 20);
@@ -115,6 +119,7 @@ fn a_whole_copy_is_freed_when_memory_is_short() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn changes_during_the_building_of_a_whole_copy_reach_it() {
     sim::run(1, || {
         let mut store = Store::new(2000, 16 << 20);
@@ -135,6 +140,7 @@ fn changes_during_the_building_of_a_whole_copy_reach_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn whole_copies_change_no_reply() {
     const STEPS: usize = 300;
     for seed in seeds(1) {

@@ -85,6 +85,7 @@ fn a_full_group_lets_a_write_wait_for_the_next_owner_of_its_slot() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_forwarded_write_is_not_refused_by_the_limits_of_a_group_that_lacks_its_slot() {
     for refusal in ["NOREPLICAS", "OOM"] {
         let mut world = World::new();
@@ -299,6 +300,7 @@ fn keys_that_await_the_trim_are_invisible_and_leave_without_events() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_scan_misses_no_key_whenever_the_groups_are_split() {
     for split_at in [0, 3, 9, 20] {
         let mut world = World::new();

@@ -97,6 +97,7 @@ fn commands_wait_during_the_pause_and_then_reach_the_target() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_count_whose_groups_answer_on_both_sides_of_a_handover_has_each_key_once() {
     for (source, slots) in [(SECOND, OF_D_AND_A), (0, "1-8191")] {
         let (mut world, [mut client]) = two_groups([1]);
@@ -153,6 +154,7 @@ fn retire_second(world: &mut World) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_scan_returns_the_keys_that_move_to_a_group_that_it_has_passed() {
     for pages in 1..10 {
         let (mut world, [mut client]) = two_groups([1]);

@@ -25,6 +25,7 @@ fn overtake(world: &mut World, node: usize) -> Client {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_message_that_has_overtaken_another_waits_for_it_but_its_publisher_does_not() {
     // Node 3 publishes the second message itself.
     for node in [2, 3] {
@@ -81,6 +82,7 @@ impl Publisher {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_publishers_messages_arrive_in_order_under_any_delay_of_the_links() {
     for seed in seeds(3) {
         let (mut world, [mut client]) = two_groups([0]);

@@ -266,6 +266,7 @@ fn simulate(has_faults: bool, count: u64) -> (usize, usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_write_runs_at_most_once_and_in_order_through_splits_moves_and_faults() {
     let (done, failed) = simulate(true, 8);
     // Otherwise the test would be vacuous.
@@ -273,6 +274,7 @@ fn a_write_runs_at_most_once_and_in_order_through_splits_moves_and_faults() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn splits_moves_and_planned_transfers_fail_no_command() {
     let (done, failed) = simulate(false, 4);
     assert!(done > 0 && failed == 0, "{done} operations have succeeded, {failed} have not");

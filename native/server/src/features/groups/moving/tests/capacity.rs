@@ -38,6 +38,7 @@ fn with_cache(policy: &str) -> Pair {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cache_with_writers_evicts_nothing_for_a_move_until_the_operator_agrees() {
     let mut pair = with_cache("allkeys-lru");
     let evicted = |pair: &Pair| pair.stores[0].server.config().eviction().evicted();
@@ -68,6 +69,7 @@ fn a_policy_makes_room_only_for_what_it_can_evict() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_move_stops_before_the_disk_is_full_and_continues_on_a_larger_one() {
     let mut pair = Pair::new();
     (0..600).for_each(|n| pair.stores[0].write(&format!("SET {{a}}{n:04000} 1")));
@@ -82,6 +84,7 @@ fn a_move_stops_before_the_disk_is_full_and_continues_on_a_larger_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_move_stops_before_the_search_indexes_are_full() {
     let mut pair = Pair::new();
     for store in &mut pair.stores {

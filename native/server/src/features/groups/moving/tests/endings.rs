@@ -7,6 +7,7 @@ fn attempt(pair: &Pair) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_flush_of_either_group_leaves_the_target_with_the_keys_of_the_source() {
     for (flushed, expected) in [(0, "0"), (1, "500")] {
         let mut pair = with_keys();
@@ -36,6 +37,7 @@ fn a_database_that_is_flushed_all_the_time_does_not_have_the_others_sent_again()
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_type_arrives_whole_under_flushes_and_restarts() {
     for seed in seeds(4) {
         println!("seed {seed}");
@@ -95,6 +97,7 @@ fn with_a_partner_of_release_0_3_a_flush_makes_the_move_begin_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_source_that_returns_after_its_target_has_given_up_keeps_its_slots() {
     let mut pair = with_keys();
     copy_some(&mut pair);

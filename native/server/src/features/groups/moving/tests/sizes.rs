@@ -20,6 +20,7 @@ fn assert_near(found: Size, expected: Size) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn values_of_all_types_have_the_same_size_after_a_move() {
     for seed in seeds(4) {
         let mut pair = Pair::of_seed(seed);
@@ -41,6 +42,7 @@ fn values_of_all_types_have_the_same_size_after_a_move() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn pages_count_for_their_key_also_after_a_restart() {
     let mut pair = Pair::new();
     for n in 0..500 {

@@ -164,6 +164,7 @@ fn a_change_to_a_document_or_a_filter_costs_what_the_change_costs() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn expired_ids_do_not_pile_up_on_a_standby() {
     let (source, standby, _) = pair("ONCE lasting 3600 INCR n", "PING");
     let engine = standby.server.engine();

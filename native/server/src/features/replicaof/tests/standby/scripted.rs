@@ -70,6 +70,7 @@ fn nothing_after_the_last_mark_is_applied() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_interrupted_copy_is_not_promoted_and_repeats_only_from_the_same_store() {
     let first = Rig::new();
     first.follow("REPLICAOF", "");

@@ -9,13 +9,16 @@ import random
 import shutil
 import signal
 import subprocess
+from http.client import HTTPConnection
 
-from servers import leader_of, node_with, wait_for_archive
-from support import Client, Refused, seed, wait_until
+import pytest
+from archive.servers import leader_of, node_with, wait_for_archive
+from support import HOST, TIMEOUT_S, Client, Refused, free_port, seed, wait_until
 
 DISK_MIB, LIMIT_MIB = 80, 64
 KEYS, VALUE = 8000, 32_000
 BATCH = 100
+ARCHIVE = "s3://test/small"
 
 
 def value(key, version):
@@ -26,20 +29,33 @@ def remote_mib(node):
     return int(Client(node.port).info()["cloud_tier_remote_bytes"]) >> 20
 
 
-class Scenario:
-    def __init__(self, check):
-        self.check, self.versions = check, {}
-        self.archive = f"{check.options.archive}/small"
+def restore(node, *options):
+    command = [node.program, "restore", ARCHIVE, node.directory, *options]
+    return subprocess.run(command, capture_output=True, text=True, timeout=600, check=False)
 
-    def cluster(self, names):
-        nodes = self.check.nodes(
-            names,
-            archive=self.archive,
+
+def is_ready_voter(node):
+    port = int(node.env["FERRICSTORE_HEALTH_PORT"])
+    connection = HTTPConnection(HOST, port, timeout=TIMEOUT_S)
+    connection.request("GET", "/metrics")
+    return b"\nferricstore_cluster_ready 1\n" in connection.getresponse().read()
+
+
+class Scenario:
+    def __init__(self, make_cluster):
+        self.make_cluster = make_cluster
+        self.versions = {}
+
+    def cluster(self):
+        nodes = self.make_cluster(
+            archive=ARCHIVE,
+            archive_shutdown_timeout=20,
             cloud_tier_local_limit=f"{LIMIT_MIB}mb",
             cloud_tier_timeout=20_000,
             max_memory="64mb",
         )
         for node in nodes:
+            node.configure(health_port=free_port())
             os.mkdir(node.directory)
             mount = ["mount", "-t", "tmpfs", "-o", f"size={DISK_MIB}m", "tmpfs", node.directory]
             subprocess.run(mount, check=True)
@@ -109,7 +125,7 @@ class Scenario:
         self.command(other, "replace", node.env["FERRICSTORE_NODE_NAME"])
 
     def run(self):
-        nodes = [node.launch() for node in self.cluster("abc")]
+        nodes = [node.launch() for node in self.cluster()]
         self.load(nodes, range(KEYS), 0)
         assert all(remote_mib(node) > DISK_MIB for node in nodes)
         self.outage(nodes)
@@ -124,19 +140,23 @@ class Scenario:
         wait_for_archive(leader_of(nodes))
         for node in nodes:
             node.stop(signal.SIGKILL)
-        nodes = self.cluster("def")
-        refused = self.check.restore(self.archive, nodes[0].directory)
+        nodes = self.cluster()
+        refused = restore(nodes[0])
         assert refused.returncode == 2 and "local limit" in refused.stderr, refused
         limit = ("--local-limit", f"{LIMIT_MIB}mb", "--verify")
-        restored = self.check.restore(self.archive, nodes[0].directory, *limit)
+        restored = restore(nodes[0], *limit)
         assert restored.returncode == 0, restored
         for node in nodes:
             node.launch()
         self.verify(nodes[0].connect())
-        wait_until("the others have joined", lambda: nodes[0].connect()("WAIT", 2, 100) == 2)
+        # WAIT would count learners too, which cannot take the leadership.
+        wait_until("all three nodes vote", lambda: all(map(is_ready_voter, nodes)))
         nodes[2].connect()
         self.lead(nodes, nodes[2])
         assert Client(nodes[0].port).info()["cloud_tier_foreign_segments"] == "0"
         print("a restore into a small disk seeded a new cluster", flush=True)
-        for node in nodes:
-            node.stop(signal.SIGKILL)
+
+
+@pytest.mark.small_disks
+def test_a_cluster_serves_and_restores_more_data_than_its_disks_hold(cluster):
+    Scenario(cluster).run()
