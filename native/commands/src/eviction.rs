@@ -200,6 +200,7 @@ impl Eviction {
         self.exhausted.load(Relaxed) && self.limit() != 0
     }
 
+    #[inline]
     fn is_exceeded(&self, access: &Access<'_>) -> bool {
         let limit = self.limit();
         // A store that replicates another server keeps all keys, as a Redis replica does.

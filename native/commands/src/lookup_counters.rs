@@ -44,6 +44,7 @@ impl LookupCounters {
     }
 
     /// Returns the confirmed hits and misses, and resets the counters.
+    #[inline]
     pub fn take(&self) -> (u64, u64) {
         self.forget();
         self.hits.set(0);

@@ -235,6 +235,7 @@ impl<'s> Events<'s> {
     }
 
     /// The number of queued events and messages.
+    #[inline]
     pub fn len(&self) -> usize {
         self.notes.borrow().len()
     }

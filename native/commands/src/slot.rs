@@ -97,6 +97,7 @@ fn tag(key: &[u8]) -> &[u8] {
 }
 
 /// The key's slot, 0..16384.
+#[inline]
 pub fn slot_of(key: &[u8]) -> u16 {
     let (crc, found) = crc16(key);
     // Most keys have no hash tag.
@@ -104,6 +105,7 @@ pub fn slot_of(key: &[u8]) -> u16 {
 }
 
 /// The shard that owns the key's slot; shards own equal, contiguous ranges of slots.
+#[inline]
 pub fn shard_of(key: &[u8], shards: u16) -> u16 {
     if shards == 1 {
         return 0;

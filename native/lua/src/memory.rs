@@ -120,7 +120,7 @@ impl Memory {
     }
 
     /// Allocates `len` bytes, at least 1. Returns null on failure.
-    #[inline]
+    #[inline(always)]
     fn get(&self, len: usize) -> *mut u8 {
         let Some(size) = size_class(len) else {
             return layout_of_large(len).map_or(ptr::null_mut(), |layout| self.take(layout));

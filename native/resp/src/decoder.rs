@@ -98,6 +98,7 @@ impl Decoder {
     }
 
     /// The buffered bytes that are not consumed yet, for inspection with another decoder.
+    #[inline]
     pub fn pending(&self) -> &[u8] {
         &self.buffer[self.head..]
     }

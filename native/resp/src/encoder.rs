@@ -185,6 +185,7 @@ impl Encoder {
     }
 
     /// Discards everything after the first `len` bytes.
+    #[inline]
     pub fn truncate(&mut self, len: usize) {
         self.buf.truncate(len);
         self.missing_at = self.missing_at.filter(|&at| at < len);
@@ -192,6 +193,7 @@ impl Encoder {
     }
 
     /// Empties the buffer and keeps its memory.
+    #[inline]
     pub fn clear(&mut self) {
         self.truncate(0);
     }
@@ -246,6 +248,7 @@ impl Encoder {
     }
 
     /// Replies that have been encoded elsewhere, in the same protocol.
+    #[inline]
     pub fn raw(&mut self, replies: &[u8]) {
         if self.buf.len() + replies.len() > self.limit && self.overflows(replies.len(), 0) {
             return;

@@ -26,6 +26,7 @@ pub(crate) struct Progress {
 
 impl Progress {
     /// A lower bound on the command's length, from what it has announced so far.
+    #[inline]
     pub(crate) fn announced(&self) -> usize {
         self.pos + self.bulk.map_or(0, |length| length + 2)
     }

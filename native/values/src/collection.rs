@@ -268,7 +268,7 @@ impl ValueChange {
     ///
     /// # Errors
     /// See [`WriteError`]; nothing has happened then.
-    #[inline]
+    #[inline(always)]
     pub fn write(&self, locked: &mut Locked<'_, '_>, key: &Key<'_>) -> Result<(), WriteError> {
         match self {
             ValueChange::Put { meta, image, .. } => locked.put(key, *meta, image)?,

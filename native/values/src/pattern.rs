@@ -2,6 +2,7 @@
 
 /// Whether `word` is the option `name`, in any case. Redis compares C strings, so what follows a
 /// NUL byte in the word does not count.
+#[inline]
 pub fn is_option(word: &[u8], name: &str) -> bool {
     let name = name.as_bytes();
     match word.get(name.len()) {

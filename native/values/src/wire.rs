@@ -16,7 +16,7 @@ pub fn put_number(out: &mut Vec<u8>, number: u64) {
 }
 
 /// Passes the bytes of a number to `put`.
-#[inline]
+#[inline(always)]
 pub(crate) fn for_each_byte(mut number: u64, mut put: impl FnMut(u8)) {
     while number >= 0x80 {
         put(number as u8 | 0x80);

@@ -16,6 +16,7 @@ pub use timeout::{check_deadline, parse_timeout};
 ///
 /// # Errors
 /// Redis's error for an argument that is not an integer.
+#[inline]
 pub fn parse_i64_or_fault(text: &[u8]) -> Result<i64, Fault> {
     parse_i64(text).ok_or(Fault::error("ERR value is not an integer or out of range"))
 }

@@ -99,10 +99,15 @@ impl<'c> Lookup<'c> {
         if self.long {
             return self.view(access, key, use_entry);
         }
-        access.read(key, self.touch, |entry| {
-            self.count(key, entry.is_some());
-            use_entry(entry)
-        })?
+        access.read(
+            key,
+            self.touch,
+            #[inline(always)]
+            |entry| {
+                self.count(key, entry.is_some());
+                use_entry(entry)
+            },
+        )?
     }
 
     /// Calls `use_entry` once, unless the key cannot be read. Not generic: a hundred commands share

@@ -58,6 +58,7 @@ impl CommandEntry {
     }
 
     /// The container's subcommands; empty for an ordinary command.
+    #[inline]
     pub fn subcommands(&self) -> &'static [CommandEntry] {
         &TABLE.entries[self.subcommands.clone()]
     }
@@ -135,6 +136,7 @@ pub fn lookup_full(name: &[u8]) -> Option<&'static CommandEntry> {
 }
 
 /// The command or subcommand that a call's arguments name.
+#[inline]
 pub fn named_by(args: &[&[u8]]) -> Option<&'static CommandEntry> {
     let entry = lookup(args.first()?)?;
     match args.get(1) {

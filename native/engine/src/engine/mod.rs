@@ -422,6 +422,7 @@ impl Engine {
     }
 
     /// Why the log takes no more writes, if it does not.
+    #[inline]
     pub fn failure(&self) -> Option<String> {
         self.core.log.failure().map(|failure| failure.0.clone())
     }
@@ -434,6 +435,7 @@ impl Engine {
 
     /// Why writes that add data are refused at the moment, if they are. They are accepted again as
     /// soon as there is space.
+    #[inline]
     pub fn paused(&self) -> Option<&'static str> {
         self.core.log.admission.is_refusing().then_some("the disk is full")
     }

@@ -204,7 +204,7 @@ impl Live {
     }
 
     /// Notes that the record at `address` was rewritten in place and is `more` bytes longer.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn lengthen(&mut self, address: u64, more: u64) {
         if more > 0 {
             self.account(address).plain.bytes += more;

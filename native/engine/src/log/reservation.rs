@@ -155,7 +155,7 @@ impl<const SHORT: u64> Reservation<SHORT> {
     }
 
     /// Keeps the record at `address` from being sealed; `None` if it has been.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn reopen(&self, writer: usize, address: u64) -> Option<Claim<'_>> {
         // Fast path: most records are sealed.
         if address < self.open.frame_start.load(Ordering::Relaxed) {

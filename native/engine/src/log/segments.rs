@@ -213,6 +213,7 @@ impl Segments {
         (!base.is_null()).then(|| base.wrapping_add(offset))
     }
 
+    #[inline]
     fn bases_of<'g>(&self, address: u64, guard: &'g Guard) -> &'g Bases {
         let bases =
             self.bases[usize::from(region(address) != Region::Log)].load(Ordering::Acquire, guard);

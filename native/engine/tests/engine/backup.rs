@@ -1,7 +1,7 @@
 //! Backups of a store that is in use.
 //!
-//! `FERRIC_TEST_SEED=7 FERRIC_TEST_ROUNDS=10 cargo test --test engine backup` replays other, and
-//! more, workloads.
+//! `FERRIC_TEST_SEED=7 FERRIC_TEST_ROUNDS=10 cargo test --profile ci --test engine backup --
+//! --include-ignored` replays other, and more, workloads.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

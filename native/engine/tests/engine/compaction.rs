@@ -1,8 +1,8 @@
 //! Compaction as users see it: deleted keys stay deleted, written ones stay, and the files do not
 //! grow without bound. That holds under failures and crashes, and however the index is recovered.
 //!
-//! `FERRIC_TEST_SEED=7 FERRIC_TEST_ROUNDS=10 cargo test --test engine compaction` replays other, and
-//! more, workloads.
+//! `FERRIC_TEST_SEED=7 FERRIC_TEST_ROUNDS=10 cargo test --profile ci --test engine compaction --
+//! --include-ignored` replays other, and more, workloads.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! A disk with a capacity: writes continue while live data leaves space, a client can always delete
 //! its way out of a full disk, and every wait is bounded.
 //!
-//! `FERRIC_TEST_SEED=7 FERRIC_TEST_ROUNDS=50 cargo test --test engine disk_space` runs other, and
-//! more, workloads.
+//! `FERRIC_TEST_SEED=7 FERRIC_TEST_ROUNDS=50 cargo test --profile ci --test engine disk_space --
+//! --include-ignored` runs other, and more, workloads.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! Two stores with one log: the tests pass the leader's frames to the follower by hand.
 //!
-//! `FERRIC_TEST_SEED=7 FERRIC_TEST_ROUNDS=10 cargo test --test engine replica` replays other, and
-//! more, workloads.
+//! `FERRIC_TEST_SEED=7 FERRIC_TEST_ROUNDS=10 cargo test --profile ci --test engine replica --
+//! --include-ignored` replays other, and more, workloads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,6 +1,7 @@
 //! Checking, salvaging and describing stores that are intact or have any kind of corruption.
 //!
-//! `FERRIC_TEST_ROUNDS=10 cargo test --test engine tools` tries more places.
+//! `FERRIC_TEST_ROUNDS=10 cargo test --profile ci --test engine tools -- --include-ignored` tries
+//! more places.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -11,6 +11,7 @@ pub fn steady_ms() -> u64 {
 }
 
 /// The wall clock, in microseconds since 1970.
+#[inline]
 pub fn wall_clock_us() -> u64 {
     u64::try_from(time::unix().as_micros()).unwrap_or(u64::MAX)
 }

@@ -29,6 +29,7 @@ macro_rules! own_errors {
             pub const ALL: &[OwnError] = &[$(OwnError::$name),*];
 
             /// The error line, or its beginning if a cause follows.
+            #[inline]
             pub const fn text(self) -> &'static str {
                 match self { $(OwnError::$name => $text),* }
             }

@@ -74,6 +74,7 @@ pub struct Exclusive {
 }
 
 impl Exclusive {
+    #[inline]
     pub fn of(LockUsage { times, missed }: LockUsage, commands: u64, took: Duration) -> Exclusive {
         if times == 0 || missed == u64::MAX {
             return Exclusive::default();

@@ -75,7 +75,7 @@ impl<'a> Live<'a> {
     }
 
     /// The field of this name.
-    #[inline]
+    #[inline(always)]
     pub fn get(&self, name: &[u8]) -> Option<Field<'a>> {
         let field = match self.form {
             FormView::Packed(packed) => packed.get(name)?,
@@ -86,7 +86,7 @@ impl<'a> Live<'a> {
     }
 
     /// [`Live::get`] without the value, which would have to be copied out of a page.
-    #[inline]
+    #[inline(always)]
     pub fn head(&self, name: &[u8]) -> Option<Field<'static>> {
         let field = match self.form {
             FormView::Paged(fields) => paged::head(fields, name)?,
@@ -106,7 +106,7 @@ impl<'a> Live<'a> {
     }
 
     /// Whether there are no fields.
-    #[inline]
+    #[inline(always)]
     pub fn is_empty(&self) -> bool {
         match self.form {
             FormView::Packed(packed) if !packed.is_expiring() => packed.len() == 0,

@@ -264,6 +264,7 @@ impl Collection for Hash {
         View { form }
     }
 
+    #[inline]
     fn view_image(image: &[u8]) -> View<'_> {
         View { form: FormView::Packed(Packed::of(image)) }
     }

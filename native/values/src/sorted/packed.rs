@@ -25,6 +25,7 @@ pub type Entry<'a> = (f64, &'a [u8]);
 
 impl<'a> Packed<'a> {
     /// The entries of a trusted image, such as one from [`PackedSet::image`].
+    #[inline]
     pub fn of_image(image: &'a [u8]) -> Packed<'a> {
         let mut reader = Reader::new(image);
         let len = reader.size().unwrap_or(0);

@@ -108,7 +108,7 @@ impl Header {
     }
 
     /// Decodes a header; `None` if it is invalid.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn decode(bytes: &[u8; HEADER]) -> Option<Header> {
         let word = u64_at(bytes, KIND_AT);
         let header = Header {
@@ -186,11 +186,13 @@ impl<'a> View<'a> {
 }
 
 /// Little-endian `u32` at `at`. Panics if out of range: for fixed-size headers only.
+#[inline]
 pub(crate) fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"))
 }
 
 /// Little-endian `u64` at `at`. Panics if out of range: for fixed-size headers only.
+#[inline]
 pub(crate) fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
 }

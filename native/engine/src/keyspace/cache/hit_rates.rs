@@ -13,8 +13,8 @@
 //!
 //! The ghosts exist for the last row: while popularity is stable they make no difference.
 //!
-//! `FERRIC_TEST_KEYS=1000000 cargo test -p ferric-engine --lib hit_rates -- --nocapture` prints the
-//! table; by default the test uses fewer records.
+//! `FERRIC_TEST_KEYS=1000000 cargo test --profile ci -p ferric-engine --lib hit_rates --
+//! --include-ignored --nocapture` prints the table; by default the test uses fewer records.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -74,7 +74,7 @@ impl Table {
     }
 
     /// Finds the entry with this hash for which `is_key` holds, and where it is.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn find(
         &self,
         hash: u32,

@@ -242,6 +242,7 @@ impl<'e> Access<'e> {
     }
 
     /// The time that expiry times are compared with: the batch's clock, or 0 during a replay.
+    #[inline]
     pub fn expiry_clock_ms(&self) -> u64 {
         self.now_ms.min(self.clock_ms)
     }
@@ -282,6 +283,7 @@ impl<'e> Access<'e> {
 
     /// Builds the key for `bytes` in key space `space`. `shard` must match the store's routing
     /// function.
+    #[inline]
     pub fn key<'k>(&self, space: u16, shard: u16, bytes: &'k [u8]) -> Key<'k> {
         Key { space, shard, hash: self.core.hash(bytes), bytes }
     }

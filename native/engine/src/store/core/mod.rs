@@ -104,6 +104,7 @@ impl Core {
     }
 
     /// The bits of a key's hash that the index works with.
+    #[inline]
     pub(crate) fn hash(&self, key: &[u8]) -> u32 {
         hash(self.keyspace.hash_seed(), key)
     }
@@ -225,6 +226,7 @@ impl Core {
 }
 
 /// See [`Core::hash`].
+#[inline]
 pub(crate) fn hash(seed: u64, key: &[u8]) -> u32 {
     index_hash(long_hash(seed, key))
 }

@@ -149,6 +149,7 @@ impl Acl {
     }
 
     /// The audit event queue.
+    #[inline]
     pub fn audit(&self) -> &Arc<Audit> {
         &self.audit
     }

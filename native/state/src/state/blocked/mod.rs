@@ -229,6 +229,7 @@ pub struct Blocked {
 
 impl Blocked {
     /// Number of blocked clients.
+    #[inline]
     pub fn len(&self) -> usize {
         self.active.load(Ordering::Acquire)
     }

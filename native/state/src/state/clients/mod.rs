@@ -218,6 +218,7 @@ impl Client {
     }
 
     /// Undelivered messages.
+    #[inline]
     pub fn mailbox(&self) -> &Mailbox {
         &self.mailbox
     }
@@ -301,6 +302,7 @@ impl Client {
     }
 
     /// Whether the client has been killed.
+    #[inline]
     pub fn is_killed(&self) -> bool {
         self.killed.load(Relaxed)
     }
@@ -475,6 +477,7 @@ impl Client {
     }
 
     /// Whether a blocking command must not take anything for this client.
+    #[inline]
     pub fn is_abandoned(&self) -> bool {
         self.abandoned.load(Relaxed) || self.is_killed()
     }

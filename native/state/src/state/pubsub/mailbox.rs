@@ -175,6 +175,7 @@ impl Mailbox {
     }
 
     /// Memory of the queued messages, in bytes.
+    #[inline]
     pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Acquire)
     }

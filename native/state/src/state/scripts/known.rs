@@ -137,6 +137,7 @@ impl From<Arc<Script>> for ScriptRef {
 impl Deref for ScriptRef {
     type Target = Arc<Script>;
 
+    #[inline]
     fn deref(&self) -> &Arc<Script> {
         self.0.as_ref().expect("checked when it was made")
     }

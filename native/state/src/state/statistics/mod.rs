@@ -47,6 +47,7 @@ fn kind_of(text: &[u8]) -> Cow<'_, str> {
 }
 
 /// The bucket of a duration.
+#[inline]
 fn bucket_of(nanos: u64) -> usize {
     // In units of 1/4 µs, so that an octave's four steps are its two bits below the leading one.
     let quarters = nanos / 250;
@@ -306,6 +307,7 @@ impl Stats {
     }
 
     /// Counts `calls` executions of command `index` that took `elapsed` together.
+    #[inline]
     pub fn executed(&self, index: usize, calls: u64, failed: u64, elapsed: Duration) {
         let counters = self.calls.own().command(index);
         let nanos = u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX);
@@ -341,6 +343,7 @@ impl Stats {
     }
 
     /// Counts one chunk of input, which is empty when a suspended command resumes, and its results.
+    #[inline]
     pub fn batch(&self, now_ms: u64, commands: u64, bytes_in: usize, bytes_out: usize) {
         let calls = self.calls.own();
         calls.commands.fetch_add(commands, Relaxed);
@@ -407,6 +410,7 @@ impl Stats {
     }
 
     /// Counts key lookups of reading commands, for `keyspace_hits` and `keyspace_misses`.
+    #[inline]
     pub fn lookups(&self, hits: u64, misses: u64) {
         if hits > 0 {
             self.calls.own().hits.fetch_add(hits, Relaxed);

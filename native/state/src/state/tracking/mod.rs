@@ -104,6 +104,7 @@ impl Tracking {
     }
 
     /// Whether changes matter to this node's clients or to another's.
+    #[inline]
     pub fn is_wanted(&self) -> bool {
         self.is_active() || self.mesh.len(Interest::Tracking) > 0
     }

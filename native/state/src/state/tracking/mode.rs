@@ -36,6 +36,7 @@ pub struct Mode {
 }
 
 impl Mode {
+    #[inline]
     fn has(&self, flag: u8) -> bool {
         self.flags.load(Relaxed) & flag != 0
     }

@@ -146,11 +146,13 @@ pub struct Shards {
 }
 
 impl Shards {
+    #[inline]
     pub fn of(count: u16) -> Shards {
         Shards { needed: SmallVec::new(), count }
     }
 
     /// Adds a key's shard. Returns true once all shards are included.
+    #[inline]
     pub fn add(&mut self, name: &[u8]) -> bool {
         let shard = slot::shard_of(name, self.count);
         if !self.needed.contains(&shard) {
@@ -164,11 +166,13 @@ impl Shards {
         names.into_iter().any(|name| self.add(name))
     }
 
+    #[inline]
     pub fn len(&self) -> usize {
         self.needed.len()
     }
 
     /// Opens a transaction that locks these shards.
+    #[inline]
     pub fn begin(self, access: &mut Access<'_>) -> Outcome {
         Ok(access.begin(Some(&mut self.needed.into_iter()))?)
     }
