@@ -106,11 +106,14 @@ defmodule FerricStore.MixProject do
   end
 
   defp install_libraries(_arguments) do
-    unless Enum.all?(@libraries, &File.exists?("#{library_path(&1)}/ebin/#{&1}.app")) do
+    if System.find_executable("bash") do
       script = Path.join(__DIR__, "scripts/lib/libraries")
       {_output, status} = System.cmd(script, [], into: IO.stream())
       status == 0 || Mix.raise("Cowboy could not be installed. To try again, run `mix deps.get`")
       Mix.Project.clear_deps_cache()
+    else
+      Enum.all?(@libraries, &File.dir?(library_path(&1))) ||
+        Mix.raise("Installing Cowboy needs bash (Alpine: apk add bash)")
     end
   end
 

@@ -82,7 +82,8 @@ defmodule Mix.Tasks.Compile.Cargo.Build do
       arguments =
         ~w(build --message-format json-render-diagnostics) ++
           ["--manifest-path", Path.join(workspace, "Cargo.toml"), "--target-dir", target] ++
-          profile ++ locked ++ cross_options ++ features ++ Enum.flat_map(Map.keys(products), &["-p", &1])
+          profile ++
+          locked ++ cross_options ++ features ++ Enum.flat_map(Map.keys(products), &["-p", &1])
 
       # Cargo and rustup find their configuration from the working directory.
       build = fn -> Command.run(cargo, arguments, @root, cross) end

@@ -32,8 +32,17 @@ defmodule Mix.Tasks.Compile.Cargo.Command do
       {^port, {:data, {:noeol, part}}} -> collect(port, start <> part, messages)
       {^port, {:data, {:eol, part}}} -> collect(port, "", sort(start <> part, messages))
       {^port, {:exit_status, 0}} -> {:ok, messages}
-      {^port, {:exit_status, n}} -> {:error, "cargo failed with exit status #{n}; see above"}
+      {^port, {:exit_status, n}} -> {:error, "cargo failed with exit status #{n}; #{advice()}"}
     end
+  end
+
+  # Only after a failure, because Cargo may be configured with another compiler and linker.
+  defp advice do
+    if System.find_executable("cc"),
+      do: "see above",
+      else:
+        "it needs a C compiler (Debian: apt-get install gcc libc6-dev; " <>
+          "macOS: xcode-select --install; Alpine: apk add build-base)"
   end
 
   defp sort(~S({") <> _rest = message, messages), do: [message | messages]

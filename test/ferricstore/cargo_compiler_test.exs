@@ -101,6 +101,17 @@ defmodule Mix.Tasks.Compile.CargoTest do
     assert output =~ "needs Rust 1.78 or later, but rustc is 1.9.0"
   end
 
+  test "says how to install a missing C compiler", %{top: top, app: app} do
+    bin = Path.join(top, "bin")
+    File.mkdir!(bin)
+
+    for name <- ~w(basename cargo dirname elixir erl readlink rustc sed sh),
+        do: File.ln_s!(System.find_executable(name), Path.join(bin, name))
+
+    assert {output, 1} = mix(app, PATH: bin)
+    assert output =~ "needs a C compiler (Debian: apt-get install gcc"
+  end
+
   test "downloads a precompiled library once, and builds on request", %{top: top, app: app} do
     environment = publish(top, app, &NifArchives.response/1)
     assert compile(app, environment) == "precompiled"
