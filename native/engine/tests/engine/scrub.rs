@@ -78,6 +78,8 @@ fn named(io: &SimIo, prefix: &str) -> Vec<PathBuf> {
 #[test]
 fn an_intact_store_passes_while_it_is_written_and_compacted() {
     let log = CapturedLog::start();
+    // Under `cargo test`, earlier tests have logged errors.
+    log.take_errors();
     let _simulation = simulated();
     let (_, engine) = filled(u64::MAX);
     for round in 0..6 {
