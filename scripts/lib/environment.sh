@@ -39,15 +39,15 @@ build_quickly() {
   if [ -z "${FERRIC_PROFILE:-}${CARGO_PROFILE_RELEASE_LTO:-}" ]; then export FERRIC_PROFILE=quick; fi
 }
 
-# build_release: that of the checkout. Even a Mix that finds nothing to do takes seconds, so a quick
-# build asks it only when one of the release's inputs has changed.
+# build_release: that of the checkout. Even a Mix that finds nothing to do takes seconds, so with
+# FERRIC_PROFILE it is asked only when one of the release's inputs has changed.
 build_release() {
   local stamp=_build/prod/rel/ferricstore/.built inputs sum=md5sum
   # macOS may lack the one, and BusyBox the other.
   command -v md5sum >/dev/null 2>&1 || sum=cksum
   # Before the build, so that what is saved while it runs counts as a change.
   inputs="$(release_inputs "$sum" | "$sum")"
-  if [ "${FERRIC_PROFILE:-}" = quick ] && [ "$(cat "$stamp" 2>/dev/null)" = "$inputs" ]; then
+  if [ -n "${FERRIC_PROFILE:-}" ] && [ "$(cat "$stamp" 2>/dev/null)" = "$inputs" ]; then
     return 0
   fi
   rm -f "$stamp"
@@ -60,7 +60,7 @@ release_inputs() {
   find mix.exs cargo_compiler.exs compilers Cargo.toml Cargo.lock .cargo lib config rel native dashboard/src \
     "${FERRIC_DEPS:-deps}/" -name target -prune -o -type f -exec "$1" {} + | sort
   local variables='FERRIC_(PROFILE|PORTABLE|S3)=|FERRICSTORE_LIBRARY=|CFLAGS=|RUSTFLAGS='
-  env | sed -En "/^($variables|CARGO_(BUILD|PROFILE_DEV)_)/p" | sort
+  env | sed -En "/^($variables|CARGO_(BUILD|PROFILE)_)/p" | sort
   cat "$(command -v erl)" "$(command -v elixir)"
   rustc --version 2>&1 || true
 }
