@@ -99,26 +99,26 @@ fn check_empty(archiving: &Archiving, engine: &Options, data_dir: &Path) -> Resu
             if archiving.restores {
                 log::warn!(
                     "the archive {location} is empty, so this is a new store. If it should \
-                         have data, stop the server and check the location or its mount"
+                     have data, stop the server and check the location or its mount"
                 );
             }
             Ok(())
         }
         Err(why) => Err(format!(
             "{dir} is empty, and the archive {location}, which may have its data, cannot be \
-                 read: {why}"
+             read: {why}"
         )),
         Ok(true) if engine.replication.is_some() && has_groups() => Err(format!(
             "this node has no data, but the archive {location} holds a cluster of several \
-                 groups. To restore a lost one, empty the data directories of its nodes only, and \
-                 run `ferricstore restore --group ID {location} {dir}` on one. To start a new \
-                 cluster, give it an archive of its own"
+             groups. To restore a lost one, empty the data directories of its nodes only, and \
+             run `ferricstore restore --group ID {location} {dir}` on one. To start a new \
+             cluster, give it an archive of its own"
         )),
         Ok(true) if engine.replication.is_some() => Err(format!(
             "this node has no data, but the archive {location} holds another store, not its \
-                 cluster's. To restore that, empty the data directories of all nodes, and run \
-                 `ferricstore restore {location} {dir}` on one. To start a new cluster, give it an \
-                 archive of its own"
+             cluster's. To restore that, empty the data directories of all nodes, and run \
+             `ferricstore restore {location} {dir}` on one. To start a new cluster, give it an \
+             archive of its own"
         )),
         Ok(true) if archiving.restores => replace_owner(archiving, engine).map_err(|why| {
             let hint = match why.downcast_ref() {
@@ -131,8 +131,8 @@ fn check_empty(archiving: &Archiving, engine: &Options, data_dir: &Path) -> Resu
         }),
         Ok(true) => Err(format!(
             "{dir} is empty, but the archive {location} has a store. Run `ferricstore restore \
-                 {location} {dir}` or set FERRICSTORE_ARCHIVE_RESTORE=true. To start a new store, \
-                 give it an archive of its own"
+             {location} {dir}` or set FERRICSTORE_ARCHIVE_RESTORE=true. To start a new store, \
+             give it an archive of its own"
         )),
     }
 }
@@ -155,7 +155,7 @@ fn replace_owner(
     });
     replaced?.ok_or(
         "another server is still writing it. Stop that one first, or test the archive with \
-             `ferricstore restore`",
+         `ferricstore restore`",
     )?;
     // From now on the archiver answers the challenges of other replacements.
     archiving.archiver().start()?;
