@@ -49,7 +49,7 @@ pub fn load(env: &Environment) -> Result<Settings, String> {
     }
 }
 
-/// Configures a server as [`crate::Server::open`] does, without opening or changing its store.
+/// Configures a server as [`crate::open`] does, without opening or changing its store.
 ///
 /// # Errors
 /// The error that the start would fail with.
