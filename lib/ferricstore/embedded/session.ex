@@ -286,6 +286,12 @@ defmodule FerricStore.Embedded.Session do
   defp settle({_reply, _position, {:block, timeout}}, place, arguments),
     do: call_again(place, arguments, timeout)
 
+  # Without a reply, the command waits for those of other clients.
+  defp settle({nil, _position, {:sleep, milliseconds}}, place, arguments) do
+    Process.sleep(Deadline.limit(milliseconds))
+    if Deadline.passed?(), do: abandon(place), else: call(place, arguments)
+  end
+
   defp settle({reply, position, {:sleep, milliseconds}}, _place, _arguments) do
     Process.sleep(Deadline.limit(milliseconds))
     {reply, position}

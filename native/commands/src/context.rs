@@ -155,7 +155,7 @@ impl<'a> Iterator for Calls<'a> {
 /// Everything a command may use. `'e` is the engine's lifetime, `'c` that of the running batch, and
 /// `C` the interface to the caller.
 pub struct Context<'c, 'e, C: ?Sized + 'c = dyn Caller + 'c> {
-    /// The engine, entered for this batch: one epoch, one clock.
+    /// The engine, entered for this batch.
     pub access: &'c mut Access<'e>,
     /// Encoder for the reply.
     pub reply: &'c mut Encoder,
@@ -202,7 +202,7 @@ impl<'c, C: ?Sized> Context<'c, '_, C> {
         Calls { rest, len: args.len() }
     }
 
-    /// Wall clock of the batch, milliseconds since 1970.
+    /// The command's time, in milliseconds since 1970.
     pub fn now_ms(&self) -> u64 {
         self.access.depend_on_clock();
         self.access.now_ms()

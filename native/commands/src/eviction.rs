@@ -389,11 +389,12 @@ impl Eviction {
         }
         // While expiry is held, an expired victim has to be visible to be deleted.
         access.set_replaying(access.is_expiry_held());
-        let deleted = Self::delete(access, key);
+        let deleted = events.report_at_once(access, |access| {
+            Self::delete(access, key).map(|()| events.note(Class::Evicted, "evicted", key))
+        });
         access.set_replaying(false);
         deleted?;
         self.evicted.0.fetch_add(1, Relaxed);
-        events.note(Class::Evicted, "evicted", key);
         Ok(())
     }
 

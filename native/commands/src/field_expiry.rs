@@ -228,7 +228,10 @@ impl FieldExpiry {
     ) -> bool {
         let (now_ms, mut fetches) = (access.now_ms(), 0);
         let outcome = loop {
-            match remove_expired_fields(self, access, (database, &key), shards, events, caller) {
+            let removed = events.report_at_once(access, |access| {
+                remove_expired_fields(self, access, (database, &key), shards, events, caller)
+            });
+            match removed {
                 // One working set keeps all pages, or in a small cache each could displace another.
                 Err(Fault::Rerun(Rerun::Cold | Rerun::Waiting))
                     if caller == Caller::Background && fetches < MAX_FETCHES =>

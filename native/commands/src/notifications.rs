@@ -1,14 +1,14 @@
 //! Keyspace notifications: messages to subscribers about changes to keys.
 //!
 //! A command records its events after it has written. The executor sends them when the command is
-//! done: after a transaction's commit and after all locks are released, and not at all if the
+//! done: after a transaction's commit and before its locks are released, and not at all if the
 //! command must be rerun. The engine reports which keys are new or have expired.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashSet};
 use std::sync::atomic::{AtomicU16, Ordering::Relaxed};
 
-use ferric_engine::{Change, Changed, Key};
+use ferric_engine::{Access, Change, Changed, Key, Role};
 
 /// The kinds of events. Each is a bit of [`EventFilter`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,12 +125,19 @@ pub struct Post<'a> {
 /// A queued event or message.
 enum Notification {
     Event { name: &'static str, db: u16, key: Box<[u8]> },
-    Message { shard: bool, channel: Box<[u8]>, message: Box<[u8]> },
+    Message { shard: bool, channel: Box<[u8]>, message: Box<[u8]>, receivers: usize },
+}
+
+/// Tells clients of changes that none of them has made.
+pub trait Reporter {
+    /// Sends the events, and the messages about the changes that the access has recorded.
+    fn report(&self, access: &mut Access<'_>, events: &Events<'_>);
 }
 
 /// The events and messages that the running command has queued, in order.
 pub struct Events<'s> {
     wanted: &'s EventFilter,
+    reporter: Option<&'s dyn Reporter>,
     notes: RefCell<Vec<Notification>>,
     /// See [`Events::bytes`].
     bytes: Cell<usize>,
@@ -142,14 +149,42 @@ pub struct Events<'s> {
 
 impl<'s> Events<'s> {
     /// An empty queue.
+    #[inline]
     pub fn new(wanted: &'s EventFilter) -> Events<'s> {
         Events {
             wanted,
+            reporter: None,
             notes: RefCell::default(),
             bytes: Cell::new(0),
             rearranged: Cell::new(false),
             known: RefCell::default(),
         }
+    }
+
+    /// An empty queue for work that includes [`Events::report_at_once`].
+    #[inline]
+    pub fn reported_to(wanted: &'s EventFilter, reporter: &'s dyn Reporter) -> Events<'s> {
+        Events { reporter: Some(reporter), ..Events::new(wanted) }
+    }
+
+    /// Makes a change between commands, and reports it before its key is unlocked.
+    pub fn report_at_once<'e, R>(
+        &self,
+        access: &mut Access<'e>,
+        change: impl FnOnce(&mut Access<'e>) -> R,
+    ) -> R {
+        let Some(reporter) = self.reporter else { return change(access) };
+        let role = access.start(Role::Writer);
+        if role == Role::Background {
+            access.publish_clock();
+        }
+        let result = change(access);
+        if access.has_changed() || !self.is_empty() {
+            reporter.report(access, self);
+        }
+        access.end_report();
+        access.set_role(role);
+        result
     }
 
     /// Records an event for a key. Call it once the change is written.
@@ -220,11 +255,24 @@ impl<'s> Events<'s> {
         self.known.take()
     }
 
-    /// Keeps a message until the transaction is committed.
-    pub fn publish_later(&self, post: Post<'_>) {
+    /// Keeps a message until the transaction is committed, with the count that PUBLISH returns.
+    pub fn publish_later(&self, post: Post<'_>, receivers: usize) {
         let (channel, message) = (post.channel.into(), post.message.into());
         let text_len = post.channel.len() + post.message.len();
-        self.push(Notification::Message { shard: post.shard, channel, message }, text_len);
+        self.push(
+            Notification::Message { shard: post.shard, channel, message, receivers },
+            text_len,
+        );
+    }
+
+    /// Whether `accepts` returns true for each of those messages and counts.
+    pub fn all_messages(&self, mut accepts: impl FnMut(Post<'_>, usize) -> bool) -> bool {
+        self.notes.borrow().iter().all(|note| match note {
+            Notification::Message { shard, channel, message, receivers } => {
+                accepts(Post { shard: *shard, is_event: false, channel, message }, *receivers)
+            }
+            Notification::Event { .. } => true,
+        })
     }
 
     /// Whether nothing has been recorded.
@@ -279,7 +327,7 @@ impl<'s> Events<'s> {
         let reports_new = self.wanted.has(Class::New);
         for note in &notes {
             match note {
-                Notification::Message { shard, channel, message } => {
+                Notification::Message { shard, channel, message, .. } => {
                     publish(Post { shard: *shard, is_event: false, channel, message });
                 }
                 Notification::Event { name, db, key } => {

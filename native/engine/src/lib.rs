@@ -49,6 +49,7 @@ pub use keyspace::paged::{
     Conversion, Dirty, Footprint, NewPage, PageError, PageId, PageRequest, PageSource, Paged,
     WriteBack, WriteBackRequest,
 };
+pub use keyspace::shard::{NameFilter, Promise};
 pub use keyspace::tally::{Amount, Classify};
 pub use keyspace::usage::{Usage, Use};
 pub use keyspace::working_set::WorkingSet;
@@ -70,6 +71,7 @@ pub use store::access::{
     PinnedValue, Source, ValueInfo, Victim,
 };
 pub use store::access::{Exported, LargeValue, NumberedPage, PageImport};
+pub use store::access::{Gate, Restart, Role};
 pub use store::access::{MAX_HELD_KEYS, MAX_REWRITTEN};
 pub use store::core::CLOCK_SETTLING_MS;
 pub use store::corruption::ScrubStatus;

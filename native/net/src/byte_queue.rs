@@ -50,6 +50,11 @@ impl ByteQueue {
         self.chunks.front().map_or(&[], |chunk| &chunk[self.offset..])
     }
 
+    /// A copy of up to `max_len` of the first bytes.
+    pub(crate) fn peek(&self, max_len: usize) -> Vec<u8> {
+        self.chunks.iter().flatten().skip(self.offset).take(max_len).copied().collect()
+    }
+
     /// Drops `count` bytes, at most those of [`ByteQueue::front`].
     pub(crate) fn consume(&mut self, count: usize) {
         self.offset += count;

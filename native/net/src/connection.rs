@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use ferric_resp::pool;
 use ferric_server::clients::Client;
+use ferric_server::clients::orphans::{Footprint, Orphan};
 use ferric_server::forward::MAX_ROUND_BYTES;
 use ferric_server::{MailEvent, Next, PinnedReply, Server, Session};
 
@@ -76,6 +77,12 @@ pub(crate) struct Connection {
     pub ending: bool,
     /// The connection is closed, and is kept only until a worker returns its session.
     pub gone: bool,
+    /// The keys of the session's input, for while a worker has it.
+    pub footprint: Option<Footprint>,
+    /// Set from when the client has closed the connection until its writes have run. It must be
+    /// dropped after the session, which passes it on to a round in flight.
+    pub orphan: Option<Arc<Orphan>>,
+    pub has_kept_place: bool,
 }
 
 impl Connection {
@@ -101,6 +108,9 @@ impl Connection {
             woken: false,
             ending: false,
             gone: false,
+            footprint: None,
+            orphan: None,
+            has_kept_place: false,
         };
         connection.attach(session);
         connection

@@ -3,6 +3,7 @@
 mod arrivals;
 mod input;
 mod next;
+mod orphans;
 mod replies;
 
 use std::collections::VecDeque;
@@ -311,6 +312,10 @@ impl EventLoop {
     /// returned.
     fn close(&mut self, key: ConnectionKey) {
         let is_over = self.stop.is_some_and(|end| end <= Instant::now());
+        // A worker goes on running its commands.
+        if self.get(key).is_some_and(|it| it.session.is_none() && !it.client.is_killed()) {
+            self.keep_place(key);
+        }
         let Some(connection) = self.get(key) else { return };
         if connection.session.is_none() && !is_over {
             connection.gone = true;
@@ -344,6 +349,9 @@ impl EventLoop {
         let mut replies = std::mem::take(&mut self.replies);
         (connection.mail, connection.woken, connection.deadlock_at) = (false, false, None);
         connection.executed += bytes.len();
+        if !bytes.is_empty() && connection.footprint.is_some() {
+            connection.footprint = None;
+        }
         session.set_runs_ahead(!connection.held.is_empty());
         let executed = unless_panicked(|| server.execute_pinning(session, bytes, &mut replies));
         let progress = executed.map(|(progress, pinned)| {

@@ -192,6 +192,14 @@ impl Encoder {
         self.gap = self.gap.filter(|&at| at < len);
     }
 
+    /// Inserts encoded replies at an offset between two others. The limit does not apply to them.
+    pub fn insert(&mut self, at: usize, bytes: &[u8]) {
+        self.buf.splice(at..at, bytes.iter().copied());
+        let shift = |offset: usize| if offset >= at { offset + bytes.len() } else { offset };
+        self.missing_at = self.missing_at.map(shift);
+        self.gap = self.gap.map(shift);
+    }
+
     /// Empties the buffer and keeps its memory.
     #[inline]
     pub fn clear(&mut self) {

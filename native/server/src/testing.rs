@@ -21,6 +21,7 @@ pub use ferric_state::testing::{local_peer, users};
 pub use ferric_test_support::CapturedLog;
 use ferric_test_support::Receive;
 
+use crate::base::control::Control;
 use crate::base::options::ServerOptions;
 use crate::base::progress::{Next, Progress};
 use crate::node::server::Server;
@@ -114,6 +115,7 @@ impl Fixture {
         loop {
             match progress.next {
                 Next::Again => {}
+                Next::Control(Control::Sleep(1)) => thread::sleep(Duration::from_millis(1)),
                 Next::Cold => self.fetch(progress.missing),
                 Next::Busy => self.wait_until_writable(),
                 _ => break,

@@ -89,6 +89,10 @@ impl Codec for ValueCodec {
         Kind::of(meta.kind).is_some()
     }
 
+    fn has_expiring_parts(&self, meta: Meta) -> bool {
+        meta.kind == Kind::Hash as u8 && meta.flags & crate::hash::EXPIRING != 0
+    }
+
     fn decoded_bytes(&self, meta: Meta, len: u64) -> u64 {
         match Kind::of(meta.kind) {
             Some(Kind::Json) => 5 * len,

@@ -1,6 +1,7 @@
 //! Looking keys up on behalf of a command.
 
 use ferric_engine::{Access, Entry, Format, Key, Locked, Meta, ReadError, ValueInfo};
+use ferric_runtime::sim::probe::is_broken;
 use ferric_values::{Collection, StoredValue, keyed, string};
 
 use super::{Snapshot, Values, snapshot};
@@ -118,19 +119,28 @@ impl<'c> Lookup<'c> {
         key: &Key,
         use_entry: &mut dyn FnMut(Option<Entry<'_>>),
     ) -> Result<(), ReadError> {
-        let mut has_expiring_fields = false;
-        let large = access.read(key, self.touch, |entry| {
-            self.count(key, entry.is_some());
-            has_expiring_fields = entry.as_ref().is_some_and(|it| has_field_expiry(it.meta));
-            let large = entry.as_ref().filter(|_| self.long).and_then(Snapshot::of_large);
-            if large.is_none() {
-                use_entry(entry);
+        let mut knows_of_clock = false;
+        let large = loop {
+            let shown = access.read(key, self.touch && !knows_of_clock, |entry| {
+                if !knows_of_clock && entry.as_ref().is_some_and(|it| has_field_expiry(it.meta)) {
+                    return None;
+                }
+                self.count(key, entry.is_some());
+                let large = entry.as_ref().filter(|_| self.long).and_then(Snapshot::of_large);
+                if large.is_none() {
+                    use_entry(entry);
+                }
+                Some(large)
+            })?;
+            if let Some(large) = shown {
+                break large;
             }
-            large
-        })?;
-        if has_expiring_fields {
-            access.depend_on_clock();
-        }
+            // The next read waits for the key's holder, which may be renewing an expired field.
+            if !is_broken("a read of fields ignores held keys") {
+                access.depend_on_clock();
+            }
+            knows_of_clock = true;
+        };
         if let Some(snapshot) = large {
             use_entry(Some(snapshot.entry()));
         }

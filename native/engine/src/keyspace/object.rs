@@ -181,6 +181,11 @@ pub trait Codec: Send + Sync {
         false
     }
 
+    /// Whether parts of such a value may expire by themselves. That requires one of its flags.
+    fn has_expiring_parts(&self, _meta: Meta) -> bool {
+        false
+    }
+
     /// About the memory of the object for an image of `len` bytes.
     fn decoded_bytes(&self, _meta: Meta, len: u64) -> u64 {
         len

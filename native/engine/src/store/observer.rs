@@ -36,8 +36,7 @@ pub trait Observer: Send + Sync {
     /// a key that is on disk only is removed in the background without being read.
     fn follows_expiry(&self, change: Change) -> bool;
 
-    /// Reports keys that expired and were removed in the background. Called while nothing is
-    /// locked.
+    /// Reports expired keys whose removal no writer reports. Their shard may still be locked.
     fn expired(&self, keys: Vec<Changed>);
 
     /// False while [`Observer::expired`] would reach no recipient, as just after an election. A

@@ -31,7 +31,7 @@ pub struct Keyspace {
 ///
 /// # Errors
 /// A rerun on a worker, if it should wait but this thread must not block.
-pub fn limit_restarts(ctx: &mut Context<'_, '_>) -> Outcome {
+pub(super) fn limit_restarts(ctx: &mut Context<'_, '_>) -> Outcome {
     if ctx.caller.session.cold_stops() < MAX_RESTARTS {
         return Ok(());
     }

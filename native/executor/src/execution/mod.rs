@@ -7,6 +7,7 @@ pub mod executor;
 pub mod memory;
 pub mod nested;
 pub mod once;
+pub mod order;
 pub mod redirect;
 mod run;
 pub mod scripts;

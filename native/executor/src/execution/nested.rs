@@ -84,6 +84,7 @@ pub fn nested(ctx: &mut Context<'_, '_>, entry: &'static CommandEntry, args: Arg
         ctx.access.wait_keeping(&mut fetched);
         memory::charge(Purpose::Fetched, fetched.charged_bytes())?;
     };
+    ferric_runtime::sim::probe::delay("within a transaction");
     session.skip_seeds(1);
     let (text, counted) = match outcome {
         Ok(()) => (None, false),
@@ -108,16 +109,6 @@ pub fn nested(ctx: &mut Context<'_, '_>, entry: &'static CommandEntry, args: Arg
     server.stats().executed(entry.index, calls, failed, run);
     report(ctx, entry, args, run, position);
     Ok(())
-}
-
-/// Commits the open transaction. If it has messages, its shards stay locked until the executor has
-/// sent them, so that they arrive in the order of the writes.
-#[inline]
-pub fn commit(ctx: &mut Context<'_, '_>) -> Outcome {
-    if !ctx.events.is_empty() || ctx.caller.server.config().events().are_any() {
-        ctx.access.keep_until_reported();
-    }
-    Ok(ctx.access.commit().inspect_err(|_| ctx.access.keep_locked(false))?)
 }
 
 /// Replies with an error instead of running a command.

@@ -41,7 +41,7 @@ pub fn is(client: &Client, account: &Arc<Account>) -> bool {
 }
 
 /// Closes the matching clients' connections and stops executing their commands. The caller's own
-/// connection is closed after its reply.
+/// connection is closed after its reply, which waits for the [fence](super::fence).
 pub fn disconnect(ctx: &mut Context<'_, '_>, matches: impl Fn(&Client) -> bool) -> usize {
     let own = ctx.caller.session.id();
     // The embedded API has no connection that could be closed.
@@ -53,6 +53,7 @@ pub fn disconnect(ctx: &mut Context<'_, '_>, matches: impl Fn(&Client) -> bool) 
             ctx.caller.session.running.control = Some(Control::Close);
         } else {
             client.dismiss();
+            ctx.caller.session.running.fence.get_or_insert_default().killed.insert(client.id);
         }
     }
     listed.len()

@@ -6,6 +6,7 @@ pub mod catalog;
 pub mod context;
 pub mod disconnect;
 pub mod discovery;
+pub mod fence;
 pub mod file_copies;
 pub mod forward;
 pub mod gate;

@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use ferric_commands::field_expiry::FieldExpiry;
 use ferric_commands::field_expiry::scan::Layout;
-use ferric_commands::notifications::{Class, EventFilter, Events};
+use ferric_commands::notifications::{Class, EventFilter, Events, Reporter};
 use ferric_engine::{Access, Change, Changed, Lsn, Observer};
+use ferric_runtime::sim::probe;
 use ferric_runtime::time;
 
+use crate::base::clock::steady_ms;
 use crate::node::gate::Gates;
 use crate::state::blocked::Blocked;
 use crate::state::clients::Clients;
@@ -21,6 +23,7 @@ use crate::state::pubsub::PubSub;
 use crate::state::search::Search;
 use crate::state::tracking::{Sending, Tracking, Written};
 use crate::state::transactions::watches::Watches;
+use crate::state::uncommitted::Hold;
 
 /// The time that one call of the engine's periodic task may spend on expired hash fields.
 const FIELD_EXPIRY_TIME: Duration = Duration::from_millis(25);
@@ -74,7 +77,12 @@ impl KeyspaceObserver {
             && self.field_expiry.scan_some(access, layout)
             && time::since(began) < FIELD_SCAN_TIME
         {}
-        let (events, began) = (Events::new(self.config.events()), time::now());
+        if self.announces_writes() {
+            access.hide_writes();
+        }
+        let pause = Arc::clone(&self.pause);
+        access.set_gate(Some(Box::new(move || !pause.is_in_effect(steady_ms()))));
+        let (events, began) = (Events::reported_to(self.config.events(), self), time::now());
         while self.gates.serves()
             && self.field_expiry.remove_overdue(access, layout.shards, &events)
             && time::since(began) < FIELD_EXPIRY_TIME
@@ -82,10 +90,6 @@ impl KeyspaceObserver {
         self.config.eviction().in_background(access, &events);
         if self.gates.serves() && self.search.needs_eviction(self.config.eviction()) {
             self.search.evict(access, self.config.eviction(), &events);
-        }
-        let changed = access.take_changed();
-        if !changed.is_empty() || !events.is_empty() {
-            self.notify(&events, &changed);
         }
     }
 
@@ -124,22 +128,58 @@ impl KeyspaceObserver {
         is_published || self.blocked.waits_for(space, key) || self.tracking.concerns(key)
     }
 
-    /// Notifies clients of key changes that no client caused.
-    fn notify(&self, events: &Events<'_>, changed: &[Changed]) {
-        // Every replica drops expired keys, but only the leader notifies clients.
-        if !self.gates.serves() {
-            return;
-        }
-        let sending = Sending::now(&self.config);
+    /// Whether any write may cause a message.
+    #[inline]
+    pub(crate) fn announces_writes(&self) -> bool {
+        self.config.events().are_any() || self.tracking.is_wanted()
+    }
+
+    /// Sends the events and invalidations for changes that the client with this ID has made, if any
+    /// has. Their keys must still be locked.
+    pub(crate) fn announce(
+        &self,
+        events: &Events<'_>,
+        changed: &[Changed],
+        client: Option<u64>,
+        hold: Option<Hold<'_>>,
+    ) {
+        probe::delay("before a report");
+        let sending = Sending { hold, ..Sending::now(&self.config) };
+        let mut publisher = self.pubsub.publisher();
         events.send(changed, &mut |post| {
-            if !self.groups.hides(post) {
-                self.pubsub.publish(post, sending.limit, || sending.now_ms);
+            if client.is_some() || !self.groups.hides(post) {
+                publisher.publish(post, hold, sending.limit, || sending.now_ms);
             }
         });
-        let written = changed.iter().map(|gone| Written { key: &gone.key, by: None, known: false });
-        let written: Vec<_> = written.collect();
-        self.tracking.invalidate(&written, sending);
-        changed.iter().for_each(|gone| self.blocked.gone(gone.space, &gone.key));
+        let known = events.take_known();
+        let read = changed.iter().filter(|changed| changed.change != Change::Tended);
+        let written = read.map(|Changed { key, change, .. }| Written {
+            key,
+            by: client.filter(|_| !matches!(change, Change::Expired | Change::Emptied)),
+            known: known.contains(key),
+        });
+        self.tracking.invalidate(&written.collect::<Vec<_>>(), sending);
+        if events.take_rearranged() {
+            self.tracking.invalidate_all(sending);
+        }
+        drop(publisher);
+        if client.is_none() {
+            changed.iter().for_each(|gone| self.blocked.gone(gone.space, &gone.key));
+        }
+    }
+
+    /// Notifies clients of key changes in the background.
+    fn notify(&self, events: &Events<'_>, changed: &[Changed]) {
+        // Every replica drops expired keys, but only the leader notifies clients.
+        if self.gates.serves() {
+            self.announce(events, changed, None, None);
+        }
+    }
+}
+
+impl Reporter for KeyspaceObserver {
+    fn report(&self, access: &mut Access<'_>, events: &Events<'_>) {
+        self.notify(events, &access.take_changed());
     }
 }
 

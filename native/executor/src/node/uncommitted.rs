@@ -2,11 +2,22 @@
 
 use std::sync::Arc;
 
-use ferric_engine::Lsn;
+use ferric_commands::notifications::{Events, Reporter};
+use ferric_engine::{Access, Lsn};
 
 use crate::node::server::Server;
 use crate::state::tracking::Sending;
 use crate::state::uncommitted::{Commit, Hold, Position};
+
+impl Reporter for Server {
+    fn report(&self, access: &mut Access<'_>, events: &Events<'_>) {
+        let hold = self.hold_until(access.depends_on());
+        self.node.observer.announce(events, &access.take_changed(), None, hold);
+        if let Some(hold) = hold {
+            self.release_messages_at(hold.position.lsn);
+        }
+    }
+}
 
 impl Server {
     /// The hold for messages that follow writes up to `lsn`, which is 0 if those are committed.

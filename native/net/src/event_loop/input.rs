@@ -43,6 +43,7 @@ impl EventLoop {
         if matches!(connection.state, State::Blocked(_)) {
             self.finish(key);
         }
+        self.keep_place(key);
     }
 
     /// Gives a client its turn: one read, or one call of the executor.
@@ -50,6 +51,8 @@ impl EventLoop {
         let Some(connection) = find(&mut self.connections, key) else { return };
         match connection.state {
             State::Open | State::Runnable if connection.is_stalled(&self.server) => {
+                // Others must not wait for a client that reads nothing.
+                connection.orphan = None;
                 self.read_ahead(key);
             }
             State::Open => self.read(key),

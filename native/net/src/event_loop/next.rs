@@ -87,6 +87,9 @@ impl EventLoop {
         let Some(connection) = self.get(key) else { return };
         connection.state = State::OnWorker;
         let Some(mut session) = connection.session.take() else { return };
+        if connection.footprint.is_none() && !connection.has_kept_place {
+            connection.footprint = session.footprint();
+        }
         self.note_hang_up(key);
         let (server, host) = (Arc::clone(&self.server), Arc::clone(&self.host));
         let inbox = Arc::clone(&self.inbox);

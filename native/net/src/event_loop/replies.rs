@@ -103,6 +103,7 @@ impl EventLoop {
             return self.close(key);
         }
         connection.state = State::Closing;
+        connection.orphan = None;
         connection.client.abandon();
         connection.client.note_draining();
         self.note_output(key);

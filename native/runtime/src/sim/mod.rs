@@ -5,7 +5,8 @@
 //! with [`sleep`](crate::thread::sleep) and pays nothing for it. If there is no deadline, the test
 //! fails with the list of waiting threads.
 //!
-//! Races between two waits cannot happen here. They remain the job of loom and of threaded tests.
+//! Races between two waits happen only at a [`probe::delay`]. Others remain the job of loom and of
+//! threaded tests.
 //!
 //! Epoch reclamation is global, so runs repeat exactly only if no other test shares the process,
 //! as under cargo-nextest.

@@ -1,9 +1,10 @@
 //! Lets a simulation see which branches it has reached, and switch on deliberate faults.
 //!
 //! The state belongs to one simulation, so tests that share a process do not affect each other.
-//! Without the feature `simulation`, the marks and [`is_broken`] compile to nothing.
+//! Without the feature `simulation`, the marks, [`delay`] and [`is_broken`] compile to nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use super::task;
 
@@ -14,6 +15,29 @@ pub type Marks = BTreeMap<&'static str, u64>;
 pub(super) struct Probes {
     marks: Marks,
     faults: BTreeSet<&'static str>,
+    delays: Option<Delays>,
+}
+
+/// Decides for how long a thread stops at the named place, if at all.
+pub type Delays = Box<dyn FnMut(&'static str) -> Option<Duration> + Send>;
+
+/// A place where a thread can be delayed although it waits for nothing, as on a busy machine. Has
+/// an effect only after [`set_delays`].
+#[inline(always)]
+pub fn delay(place: &'static str) {
+    if let Some(task) = task::current()
+        && let Some(duration) = task.with_probes(|probes| probes.delays.as_mut()?(place))
+    {
+        crate::thread::sleep(duration);
+    }
+}
+
+/// Sets the delays for all threads of the simulation.
+///
+/// # Panics
+/// Outside of a simulation.
+pub fn set_delays(delays: Option<Delays>) {
+    task::current().expect("a simulation is running").with_probes(|probes| probes.delays = delays);
 }
 
 /// Counts a branch. Does nothing outside of a simulation.

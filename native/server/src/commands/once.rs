@@ -7,11 +7,11 @@ use ferric_commands::table::{CommandEntry, Flag, keys_of};
 use ferric_engine::Op;
 use ferric_values::pattern::is_option;
 
-use crate::execution::cold;
 use crate::execution::nested::nested;
 use crate::execution::once::attempt;
 use crate::execution::once::call::{self, Call, Subject};
 use crate::execution::once::{Attempt, prepare_reply};
+use crate::execution::order;
 use crate::features::replicaof::migration_status;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::once::count;
@@ -89,12 +89,12 @@ fn transact(
         shards.add_all(keys.iter().map(|key| args[key.position]));
         shards.begin(ctx.access)?;
     }
-    cold::limit_restarts(ctx)?;
+    order::opened(ctx)?;
     run(ctx, attempt, (entry, args))?;
     if ctx.access.needs_more_shards() {
         return Err(Fault::Rerun(Rerun::Contended));
     }
-    crate::execution::nested::commit(ctx)
+    order::commit(ctx)
 }
 
 /// Replies from the record, or runs the command and writes one, in the open transaction.

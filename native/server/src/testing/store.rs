@@ -82,6 +82,9 @@ pub(crate) fn proceed(store: &Store, session: &mut Session, mut input: &[u8]) ->
             Next::Busy => store.wait_until_writable(),
             Next::Waiting => wait(|wake| session.wait_for_job(wake).is_none()),
             Next::Again | Next::Long => {}
+            Next::Control(Control::Sleep(ms)) => {
+                ferric_runtime::thread::sleep(std::time::Duration::from_millis(ms));
+            }
             Next::Control(other) => panic!("unexpected: {other:?}"),
         }
     }

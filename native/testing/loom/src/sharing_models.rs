@@ -5,9 +5,9 @@ use std::sync::Arc;
 use loom::thread::{self, JoinHandle};
 
 use crate::base::sparse::Sparse;
-use crate::base::sync::Ordering::Relaxed;
+use crate::base::sync::Ordering::{Relaxed, SeqCst};
 use crate::base::sync::{AtomicU64, Mutex};
-use crate::calls::Calls;
+use crate::calls::{Calls, Emptied};
 use crate::explore;
 use crate::keyspace::size_bound::{Ceiling, MAX_SLACK_BYTES, SizeBound};
 
@@ -37,6 +37,29 @@ pub fn no_call_outlasts_a_drain() {
         callers.into_iter().for_each(join);
         assert!(calls.have_ended());
         assert!(drained_at.is_none_or(|seen| seen == writes.load(Relaxed)));
+    });
+}
+
+/// Once a fence has passed, it sees each write that was admitted before a pause.
+pub fn no_write_outlasts_a_fence() {
+    explore(3, || {
+        let state = Arc::<(Calls, AtomicU64, AtomicU64)>::default();
+        let writer = spawn(&state, |(calls, pauses, writes)| {
+            for _ in 0..2 {
+                let _counted = calls.admit();
+                if pauses.load(SeqCst) == 0 {
+                    writes.fetch_add(1, Relaxed);
+                }
+            }
+        });
+        let (calls, pauses, writes) = &*state;
+        pauses.fetch_add(1, SeqCst);
+        let mut emptied = Emptied::default();
+        let passed_at =
+            (0..2).any(|_| calls.has_passed(&mut emptied)).then(|| writes.load(Relaxed));
+        join(writer);
+        assert!(calls.has_passed(&mut emptied));
+        assert!(passed_at.is_none_or(|seen| seen == writes.load(Relaxed)));
     });
 }
 

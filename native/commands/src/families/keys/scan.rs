@@ -1,5 +1,8 @@
 //! KEYS, SCAN and RANDOMKEY: the keys of a database.
 
+use std::sync::Arc;
+
+use ferric_engine::NameFilter;
 use ferric_values::pattern::{is_option, matches};
 use ferric_values::type_name;
 
@@ -19,24 +22,12 @@ const MAX_STEPS: usize = 150_000;
 
 /// `KEYS pattern`
 pub fn keys(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let filter = Filter { pattern: Some(args[1]), kind: None }.simplified();
-    let (db, is_owned) = (ctx.db, ctx.caller.owned_keys());
-    let mut found = Vec::new();
-    let mut cursor = 0;
-    loop {
-        cursor = ctx.access.scan_names(db, cursor, KEYS_PER_STEP, &mut |key, meta| {
-            if filter.accepts(key, meta.kind) {
-                found.push(key.to_vec());
-            }
-        })?;
-        if cursor == 0 {
-            break;
-        }
-    }
+    let pattern = args[1].to_vec();
+    let filter: NameFilter = Arc::new(move |name| pattern == b"*" || matches(&pattern, name));
+    let is_owned = ctx.caller.owned_keys();
+    let mut found: Vec<_> =
+        ctx.access.list_keys(ctx.db, &filter)?.into_iter().map(Vec::from).collect();
     is_owned.inspect(|is_owned| found.retain(|key| is_owned(key)));
-    // A key may be visited twice when the index grows meanwhile.
-    found.sort_unstable();
-    found.dedup();
     reply_keys(ctx, &found);
     Ok(())
 }

@@ -2,9 +2,11 @@
 
 mod corrupt_values;
 mod key_queue;
+mod listers;
 mod listing;
 mod names;
 mod reservation;
+mod unsettled;
 mod view;
 
 use std::sync::Arc;
@@ -21,11 +23,19 @@ use crate::keyspace::tally::Tally;
 
 pub(crate) use corrupt_values::{CorruptValue, CorruptValues};
 pub(crate) use key_queue::KeyQueue;
+pub(crate) use listers::Lister;
+use listers::Listers;
+pub use listers::NameFilter;
 use listing::ListingChanges;
 pub(crate) use listing::{Listed, ListingChange};
 pub(crate) use names::{Name, NameLimit, Names};
 pub(crate) use reservation::{Reserved, Scope};
+pub(crate) use unsettled::Hidden;
+pub use unsettled::Promise;
 pub(crate) use view::{NO_BATCH, View};
+
+/// The times of keys' last uses are remembered by this many hash classes.
+const USE_CLASSES: usize = 256;
 
 /// One key space's part of a shard.
 pub(crate) struct Space {
@@ -39,6 +49,7 @@ pub(crate) struct Space {
     /// The values that are kept as objects.
     pub chains: Chains,
     pub listing: ListingChanges,
+    pub listers: Listers,
     /// Its keys by class, while those counts are in use.
     pub tally: Option<Box<Tally>>,
 }
@@ -46,8 +57,8 @@ pub(crate) struct Space {
 impl Space {
     pub(crate) fn new(id: u32, deferred_free: &DeferredFree, heap: &HeapGauge) -> Space {
         let (index, chains) = (Index::new(deferred_free.clone()), Chains::new(heap.clone()));
-        let (ends, listing) = Default::default();
-        Space { id, index, ends, lsn: 0, chains, listing, tally: None }
+        let (ends, listing, listers) = Default::default();
+        Space { id, index, ends, lsn: 0, chains, listing, listers, tally: None }
     }
 
     /// The tally, if it counts the keys with this hash.
@@ -131,6 +142,7 @@ pub(crate) struct Shard {
     pub names: Names,
     /// Entries whose values are known to be corrupt.
     pub corrupt_values: CorruptValues,
+    used_ms: [u64; USE_CLASSES],
 }
 
 impl Shard {
@@ -143,7 +155,14 @@ impl Shard {
             cache,
             names: Names::default(),
             corrupt_values: CorruptValues::default(),
+            used_ms: [0; USE_CLASSES],
         }
+    }
+
+    /// The latest time of a command that has locked the key with this hash, or one of its class.
+    #[inline(always)]
+    pub(crate) fn used_ms(&mut self, hash: u32) -> &mut u64 {
+        &mut self.used_ms[hash as usize % USE_CLASSES]
     }
 
     /// Publishes the current state of a keyspace to lock-free readers.

@@ -47,7 +47,7 @@ pub(crate) struct Reservation {
     held: AtomicBool,
     parts: Mutex<Parts>,
     ended: Condvar,
-    /// The latest expiry of a key that has been removed. Used only under the shard's lock.
+    /// The latest expiry of a key that was removed or not shown. Used only under the shard's lock.
     last_expiry_ms: AtomicU64,
 }
 
@@ -88,9 +88,9 @@ impl Parts {
 }
 
 impl Reservation {
-    /// Notes the removal of an expired key, which an open transaction may have yet to hold.
+    /// Notes that a key counts as expired, which an open transaction may have yet to hold.
     pub(crate) fn note_expiry(&self, at_ms: u64) {
-        self.last_expiry_ms.store(at_ms.max(self.last_expiry_ms()), Ordering::Relaxed);
+        self.last_expiry_ms.fetch_max(at_ms, Ordering::Relaxed);
     }
 
     pub(crate) fn last_expiry_ms(&self) -> u64 {

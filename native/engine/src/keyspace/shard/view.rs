@@ -7,6 +7,7 @@ use crossbeam_epoch::{Atomic, Guard, Owned};
 
 use super::Space;
 use super::reservation::Reservation;
+use super::unsettled::Unsettled;
 use crate::base::probe::broken;
 use crate::keyspace::index::IndexReader;
 
@@ -32,6 +33,7 @@ pub(crate) struct View {
     /// Log position at which the batch in progress begins; [`NO_BATCH`] without one.
     batch: AtomicU64,
     pub reservation: Reservation,
+    pub unsettled: Unsettled,
 }
 
 impl View {
@@ -42,6 +44,7 @@ impl View {
             deleted: (0..DELETION_CLASSES).map(|_| AtomicU64::new(0)).collect(),
             batch: AtomicU64::new(NO_BATCH),
             reservation: Reservation::default(),
+            unsettled: Unsettled::default(),
         }
     }
 

@@ -273,6 +273,8 @@ impl<'c> RecordFilter<'c> {
         // Not the slot's expiry, which is rounded up and would cover live keys.
         self.core.expiry.marks().defer(&self.core.log, end.at_ms + 1);
         view.reservation.note_expiry(end.at_ms);
+        self.core.command_clock.pass(end.at_ms);
+        self.core.notify_expired();
         space.ends.remove(slot);
         space.index.remove(place);
         self.core.leave(live, &mut space.chains, slot, guard);

@@ -83,9 +83,8 @@ impl Expiry {
             self.expire(core, now_ms, &mut round, &mut unnamed);
             round.removed += unnamed.resolve(core, now_ms);
         }
-        if may_remove {
-            core.notify_expired();
-        }
+        ferric_runtime::sim::probe::delay("after a sweep");
+        core.notify_expired();
         if core.expiry.marks().log_deferred(&core.log) || round.removed > 0 {
             core.log.kick();
         }

@@ -78,6 +78,5 @@ fn remove_marked(core: &Core) -> Option<bool> {
             }
         }
     }
-    core.notify_expired();
     Some(true)
 }

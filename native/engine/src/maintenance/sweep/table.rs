@@ -3,13 +3,14 @@
 use std::cell::LazyCell;
 
 use crossbeam_epoch as epoch;
+use ferric_runtime::sim::probe::is_broken;
 
 use crate::format::address::{ChainLocation, disk_record, is_in_log};
 use crate::format::error::WriteError;
 use crate::format::meta::{Change, End};
 use crate::keyspace::index::EXPIRY_UNIT_S;
 use crate::keyspace::missing::{Missing, Part};
-use crate::keyspace::shard::{ExpiryCounts, Scope, Shard};
+use crate::keyspace::shard::{ExpiryCounts, Hidden, Scope, Shard};
 use crate::log::counters::Counters;
 use crate::store::core::Core;
 use crate::store::tally::Sources;
@@ -48,6 +49,7 @@ pub(crate) fn sweep_table(
     let mark = LazyCell::new(|| core.expiry.marks().log(&core.log, now_ms, &guard));
     let Shard { spaces, live, view, corrupt_values, names, .. } = shard;
     let space = &mut spaces[number];
+    let mut hidden = None;
     let slots = space.index.retain_in_table(table, |slot| {
         // Rounded up: the key expires by then at the latest, and less than a unit earlier.
         let End { at_ms: latest_ms, of_contents } = slot.end();
@@ -93,6 +95,7 @@ pub(crate) fn sweep_table(
                         logged => tombstone = logged.and_then(Result::ok),
                     }
                     if is_reported {
+                        hidden.get_or_insert_with(|| Hidden::new(view));
                         core.note_expired(number, key, end);
                     }
                 }
@@ -114,7 +117,9 @@ pub(crate) fn sweep_table(
             }
         }
         view.note_deletion(slot.hash(), tombstone.unwrap_or_else(|| *mark));
-        view.reservation.note_expiry(latest_ms.min(now_ms.saturating_sub(1)));
+        let expiry_ms = latest_ms.min(now_ms.saturating_sub(1));
+        view.reservation.note_expiry(expiry_ms);
+        core.command_clock.pass(expiry_ms);
         removed.add(*slot);
         let changed = chain.map_or(slot.address(), |chain| chain.changed);
         core.leave(live, &mut space.chains, *slot, &guard);
@@ -127,5 +132,8 @@ pub(crate) fn sweep_table(
     });
     space.ends.subtract(removed);
     Counters::add(&core.log.counters.expired, removed.given);
+    if !is_broken("the sweep reports after unlocking") {
+        core.notify_expired();
+    }
     (slots, removed.all())
 }

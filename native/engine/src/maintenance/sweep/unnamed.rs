@@ -64,7 +64,6 @@ impl Unnamed {
             let limit = (now_ms.min(core.expiry_limit_ms()), Precision::InMemory);
             removed += sweep_table(core, &mut shard, part, table, limit, &mut Missing::default()).1;
         }
-        core.notify_expired();
         removed
     }
 }

@@ -17,13 +17,18 @@ impl Access<'_> {
         std::mem::take(&mut self.changed)
     }
 
-    /// Leaves the changes to [`crate::Observer::expired`], which the next sweep calls. For a
-    /// background reader, whose only changes are the expired keys that its lookups have removed.
-    pub fn defer_changed(&mut self) {
-        if self.has_changed() {
-            let changed = self.take_changed();
-            self.core.defer_expired(changed);
-        }
+    /// Reports the keys that lookups have removed, because their shards are about to be unlocked.
+    pub(super) fn report_expired(&mut self) {
+        let is_expiry = |it: &mut Changed| matches!(it.change, Change::Expired | Change::Emptied);
+        self.core.report_expired(self.changed.extract_if(.., is_expiry));
+        self.order.hidden.clear();
+    }
+
+    /// Releases the locks that were kept until the changes were reported, and does the work that
+    /// has waited for that.
+    pub fn end_report(&mut self) {
+        self.keep_locked(false);
+        self.help_with_overdue();
     }
 
     /// Reports a record that a follower has applied. The key's shard is locked.
@@ -45,6 +50,7 @@ impl Access<'_> {
     #[inline(never)]
     fn record_change(&mut self, key: &Key<'_>, change: Change) {
         self.changed.push(Changed { space: key.space, key: key.bytes.into(), change });
+        self.hide(key.shard);
     }
 
     /// Reports that a key has expired, unless an earlier leader has.

@@ -110,6 +110,7 @@ impl Access<'_> {
     pub(super) fn note_listing(
         &self,
         space: &mut Space,
+        key: &Key<'_>,
         address: u64,
         before: Option<Meta>,
         after: Option<Meta>,
@@ -117,6 +118,9 @@ impl Access<'_> {
         let before = before.map(Listed::of);
         if before != after.map(Listed::of) {
             space.listing.push(ListingChange { address, before }, || self.core.log.durable());
+            if space.listers.are_any() {
+                space.listers.note(key.bytes, after.map(Meta::end));
+            }
         }
     }
 }
@@ -131,6 +135,6 @@ impl Locked<'_, '_> {
         after: Option<Meta>,
     ) {
         let (access, shard) = self.parts(key);
-        access.note_listing(&mut shard.spaces[usize::from(key.space)], address, before, after);
+        access.note_listing(&mut shard.spaces[usize::from(key.space)], key, address, before, after);
     }
 }

@@ -29,7 +29,7 @@ impl Access<'_> {
         let horizon_ms = horizon_ms.max(self.core.expiry.marks().horizon_ms());
         self.margin_ms = horizon_ms.saturating_sub(self.clock_ms);
         self.set_replaying(false);
-        self.met_expired.set(false);
+        self.uses_clock.set(false);
         FollowerRead { durable, outer_depends }
     }
 
@@ -41,6 +41,6 @@ impl Access<'_> {
         self.margin_ms = 0;
         self.set_replaying(false);
         let depends = std::mem::replace(&mut self.depends, read.outer_depends);
-        depends <= read.durable && !self.met_expired.get()
+        depends <= read.durable && !self.uses_clock.get()
     }
 }

@@ -6,7 +6,8 @@
 //!
 //! - **No deadlock.** The declared keys are taken together, while nothing is held. The wait for any
 //!   other key is short. After it, the transaction runs again with all shards locked.
-//! - **One point in time.** It also runs again if a key may have expired before its first use.
+//! - **One point in time.** It also runs again if a key may have expired before its first use. If it
+//!   depends on the time, it does so when any later command has used the key.
 //! - **No starvation.** New transactions give way to the
 //!   [queue](crate::keyspace::shard::KeyQueue) of threads that have been waiting.
 //!
@@ -52,6 +53,10 @@ impl HeldKeys<'_> {
         }
     }
 
+    pub(super) fn is_declared(&self, key: &Hint) -> bool {
+        self.keys[..self.declared].contains(&(key.shard, key.hash))
+    }
+
     pub(super) fn hashes(&self) -> SmallVec<[u32; 16]> {
         hashes_of(&self.keys)
     }
@@ -93,10 +98,16 @@ impl<'e> Access<'e> {
         }
         let mut held = Box::new(HeldKeys { core, keys: Keys::new(), declared: 0 });
         held.add(&keys, &mut self.take_unreserved(&shards_of(&keys), Scope::Keys(&hashes))?);
+        for &(shard, hash) in &keys {
+            if core.keyspace.views()[usize::from(shard)].unsettled.any() {
+                self.give_way(shard, Some(hash))?;
+            }
+        }
         held.declared = held.keys.len();
         let mut transaction = Transaction::new(LockedShards::new(), self.blocking.then(Vec::new));
         transaction.held = Some(held);
-        self.transaction = Some(Box::new(transaction));
+        transaction.has_shared_shards = true;
+        self.open(Box::new(transaction));
         Ok(())
     }
 
@@ -124,7 +135,13 @@ impl<'e> Access<'e> {
         if let (&[shard], Scope::Keys(&[hash])) = (numbers, scope) {
             return self.hold_and_lock(&[Hint { space: 0, shard, hash }]);
         }
-        self.keep_shards(&self.every_shard())?.lend(numbers, scope)
+        // It goes on to use keys that it does not name.
+        let is_behind = self.is_behind();
+        let transaction = self.keep_shards(&self.every_shard())?;
+        if is_behind && !matches!(scope, Scope::Keys([_, ..])) {
+            transaction.note_later_use(&Hint::default());
+        }
+        transaction.lend(numbers, scope)
     }
 
     /// Holds these keys too, and locks their shards for one command.

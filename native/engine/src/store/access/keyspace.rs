@@ -1,10 +1,12 @@
 //! Operations on whole key spaces: counting, scanning, random keys, flush and swap.
 
+use ferric_runtime::sim::probe::is_broken;
+
 use super::cursor::Cursor;
 use super::durable_keys::UnstoredKeys;
 use super::flush_swap::Arrangement;
 use super::transaction::PendingSpace;
-use super::{Access, Entry};
+use super::{Access, Entry, Role};
 use crate::format::error::{Contended, ReadError, WriteError};
 use crate::format::meta::{End, Meta};
 use crate::format::record::in_memory::RecordRef;
@@ -47,9 +49,12 @@ struct Chunk {
     used: usize,
     /// Some of its keys are on disk, so none has been visited.
     is_cold: bool,
+    /// The hash of an expired key that is held, so none has been visited.
+    held: Option<u32>,
 }
 
 /// The target of a key's index entry.
+#[derive(Clone, Copy)]
 pub(super) enum Visit<'s> {
     Record(RecordRef),
     Chain(&'s Chain),
@@ -76,6 +81,22 @@ impl Access<'_> {
         }
         let pending = self.pending_of(space);
         Ok(self.stored_len(pending)?.saturating_add_signed(pending.more))
+    }
+
+    /// [`Access::try_len`] at one moment.
+    ///
+    /// # Errors
+    /// A shard stayed locked past the timeout.
+    pub fn exact_len(&mut self, space: u16) -> Result<u64, Contended> {
+        if self.durable_keys.is_some()
+            || self.transaction.is_some()
+            || is_broken("a count misses changes")
+        {
+            return self.try_len(space);
+        }
+        let shards = self.hold_all()?;
+        self.depend_on_listing();
+        Ok(shards.iter().map(|shard| shard.spaces[usize::from(space)].index.len()).sum())
     }
 
     /// Number of keys on disk: see [`Access::list_durable_keys`].
@@ -228,7 +249,7 @@ impl Access<'_> {
             self.release_held(shard);
         }
         let window = Window::at(at.position, entries, budget);
-        let mut all = Chunk { next: window.next(), used: 0, is_cold: false };
+        let mut all = Chunk { next: window.next(), used: 0, is_cold: false, held: None };
         for number in shards {
             let chunk =
                 self.scan_chunk(scanned, (number, Span::Window(window)), &mut |key, entry| {
@@ -256,6 +277,7 @@ impl Access<'_> {
             let outcome = self.chunk_of(&shard, scanned, from, visit);
             self.release_held(shard);
             match outcome? {
+                Chunk { held: Some(hash), .. } => self.await_holder(from.0, hash)?,
                 chunk if chunk.is_cold && self.may_block() => self.wait_keeping(&mut fetched),
                 chunk => return Ok(chunk),
             }
@@ -304,12 +326,35 @@ impl Access<'_> {
             }
         };
         outcome?;
+        self.catch_up_for_listing();
+        let held =
+            found.iter().find(|(slot, entry)| self.is_expired_and_held(shard, *slot, *entry));
+        let held = held.map(|(slot, _)| slot.hash());
         match unstored {
-            _ if is_cold => {}
+            _ if is_cold || held.is_some() => {}
             None => found.into_iter().for_each(|(slot, entry)| self.visit(slot, entry, visit)),
             Some(unstored) => self.visit_durable(found, &unstored, next == 0, visit),
         }
-        Ok(Chunk { next, used, is_cold })
+        Ok(Chunk { next, used, is_cold, held })
+    }
+
+    /// A command that lists keys has not read the clock itself, so it need not restart.
+    fn catch_up_for_listing(&mut self) {
+        if self.order.role == Role::Command && self.transaction.is_none() {
+            self.catch_up();
+        }
+    }
+
+    /// See [`Access::see_expired`].
+    fn is_expired_and_held(&self, shard: &Shard, slot: Slot, entry: Visit<'_>) -> bool {
+        let mut is_held = false;
+        if slot.expiry_s() != 0 {
+            self.visit_any(slot, entry, |_, Entry { meta, .. }| {
+                is_held = meta.end().is_over(self.now_ms)
+                    && !self.see_expired(shard, slot.hash(), meta.end());
+            });
+        }
+        is_held
     }
 
     /// Visits entries as they are on disk. The last chunk of a shard also has the keys whose
@@ -399,7 +444,7 @@ impl Access<'_> {
 
     fn is_live(&self, end: End) -> bool {
         let is_over = end.is_over(self.now_ms);
-        self.met_expired.set(self.met_expired.get() || is_over);
+        self.uses_clock.set(self.uses_clock.get() || is_over);
         !is_over
     }
 
@@ -472,6 +517,14 @@ impl Access<'_> {
             Ok(Visit::Lost(_)) | Err(ReadError::Damaged) => return Ok(None),
             entry => entry?,
         };
+        self.catch_up_for_listing();
+        if self.is_expired_and_held(shard, slot, entry) {
+            return Err(self
+                .transaction
+                .as_mut()
+                .map_or(Contended, |it| it.note_conflict())
+                .into());
+        }
         let mut key = None;
         let visit = &mut |found: &[u8], _: Entry<'_>| key = Some(found.to_vec());
         match self.unstored_keys(number as u16, &shard.spaces[usize::from(space)])? {

@@ -8,13 +8,14 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ferric_runtime::sim::probe;
 use ferric_runtime::sync::{RwLockReadGuard, RwLockWriteGuard};
 use ferric_runtime::{thread, time};
 use smallvec::SmallVec;
 
-use super::{Access, Hint, Key};
+use super::{Access, Hint, Key, Role};
 use crate::format::error::Contended;
-use crate::keyspace::shard::{Scope, Shard};
+use crate::keyspace::shard::{Hidden, Scope, Shard};
 use crate::store::core::Core;
 
 /// Commands in a row that may reuse a lock before it is released for other threads.
@@ -93,10 +94,8 @@ pub(super) enum KeptLock<'e> {
     #[default]
     Nothing,
     Exclusive(LockedShards<'e>),
-    /// Never reused, because keys of these shards may be reserved.
-    Unreported {
-        _shards: LockedShards<'e>,
-    },
+    /// For a report or a restart. Reused only after a check, because keys may be reserved.
+    Pending(Box<(Vec<Hidden<'e>>, LockedShards<'e>)>),
     /// A read lock on the shard with this number.
     Shared(u16, RwLockReadGuard<'e, Shard>),
 }
@@ -138,9 +137,18 @@ impl<'e> Access<'e> {
     /// The shard stayed locked past the timeout.
     #[inline]
     pub fn acquire(&mut self, key: &Key<'_>) -> Result<Locked<'_, 'e>, Contended> {
-        self.locked_keys.one = Some(key.hash);
-        let shards = self.take_lock(key.shard, Scope::Keys(&[key.hash]))?;
+        let shards = self.lock_key(key.shard, key.hash)?;
         Ok(Locked { access: self, shards })
+    }
+
+    fn lock_key(&mut self, shard: u16, hash: u32) -> Result<LockedShards<'e>, Contended> {
+        probe::delay("before a lock");
+        self.locked_keys.one = Some(hash);
+        let mut shards = self.take_lock(shard, Scope::Keys(&[hash]))?;
+        match self.has_place(shard_among(&mut shards, shard), hash) {
+            true => Ok(shards),
+            false => self.take_place(shards, &[Hint { space: 0, shard, hash }]),
+        }
     }
 
     /// [`Access::acquire`] for several keys.
@@ -160,9 +168,16 @@ impl<'e> Access<'e> {
         if hints.len() > PREFETCH_THRESHOLD && self.is_large(hints[0].space) {
             self.warm_up(&hints[..hints.len().min(MAX_PREFETCHED_KEYS)]);
         }
-        if self.holds_keys() {
-            return Ok(Locked { shards: self.hold_and_lock(hints)?, access: self });
+        probe::delay("before a lock");
+        let mut shards =
+            if self.holds_keys() { self.hold_and_lock(hints) } else { self.lock_keys(hints) }?;
+        if !hints.iter().all(|key| self.has_place(shard_among(&mut shards, key.shard), key.hash)) {
+            shards = self.take_place(shards, hints)?;
         }
+        Ok(Locked { access: self, shards })
+    }
+
+    fn lock_keys(&mut self, hints: &[Hint]) -> Result<LockedShards<'e>, Contended> {
         // Reuses the memory of the previous command's.
         let mut several = std::mem::take(&mut self.locked_keys.several);
         several.clear();
@@ -170,7 +185,7 @@ impl<'e> Access<'e> {
         let numbers = ascending(hints.iter().map(|hint| hint.shard));
         let shards = self.take_locks(&numbers, Scope::Keys(&several));
         self.locked_keys = LockedKeys { one: None, several };
-        Ok(Locked { shards: shards?, access: self })
+        shards
     }
 
     /// [`Access::acquire`] for all shards: for commands that learn only from values which keys they
@@ -180,6 +195,7 @@ impl<'e> Access<'e> {
     /// One of the shards stayed locked for longer.
     pub fn acquire_every(&mut self) -> Result<Locked<'_, 'e>, Contended> {
         let shards = self.take_shards(&self.every_shard())?;
+        let shards = self.take_place(shards, &[])?;
         Ok(Locked { access: self, shards })
     }
 
@@ -211,9 +227,11 @@ impl<'e> Access<'e> {
     }
 
     /// Leaves the last exclusive locks of this command or commit in place, so that the caller can
-    /// announce its changes before the next writer can. Release them as after
-    /// [`Access::keep_locked`].
+    /// announce its changes before anyone else sees them. Release them with
+    /// [`Access::end_report`].
     pub fn keep_until_reported(&mut self) {
+        self.order.role = self.order.role.max(Role::Writer);
+        self.hide_writes();
         self.keeps = Keeping::UntilReported;
     }
 
@@ -258,11 +276,11 @@ impl<'e> Access<'e> {
             };
         }
         self.locking.add(numbers);
-        self.release_kept();
         self.take_unreserved(numbers, scope)
     }
 
     /// [`Access::take_locks`] for one shard.
+    #[inline(always)]
     fn take_lock(&mut self, number: u16, scope: Scope<'_>) -> Result<LockedShards<'e>, Contended> {
         if let Some(transaction) = &mut self.transaction {
             return match transaction.held {
@@ -271,7 +289,7 @@ impl<'e> Access<'e> {
             };
         }
         self.locking.add(&[number]);
-        if let Some(kept) = self.take_kept(number) {
+        if let Some(kept) = self.take_kept(number, scope) {
             return Ok(kept);
         }
         match self.core.keyspace.shards()[usize::from(number)].try_write() {
@@ -290,6 +308,11 @@ impl<'e> Access<'e> {
         numbers: &[u16],
         scope: Scope<'_>,
     ) -> Result<LockedShards<'e>, Contended> {
+        if let KeptLock::Pending(kept) = std::mem::take(&mut self.kept)
+            && let Some(shards) = self.reuse(*kept, numbers, scope)
+        {
+            return Ok(shards);
+        }
         let (mut shards, mut deadline) = (LockedShards::new(), None);
         let core: &'e Core = self.core;
         let mut queued = None;
@@ -323,7 +346,29 @@ impl<'e> Access<'e> {
                 return Err(Contended);
             }
         }
+        if waits > 0 {
+            self.publish_clock();
+        }
         Ok(shards)
+    }
+
+    /// The locks of these shards, if all are among the kept ones. The rest is released.
+    #[cold]
+    fn reuse(
+        &mut self,
+        (hidden, mut shards): (Vec<Hidden<'e>>, LockedShards<'e>),
+        numbers: &[u16],
+        scope: Scope<'_>,
+    ) -> Option<LockedShards<'e>> {
+        shards.retain(|(number, shard)| numbers.contains(number) && !shard.has_reserved(scope));
+        if shards.len() < numbers.len() {
+            return None;
+        }
+        match self.keeps {
+            Keeping::UntilReported => self.order.hidden = hidden,
+            _ => self.keeps = Keeping::Nothing,
+        }
+        Some(shards)
     }
 
     /// Returns locks to the transaction, keeps them as `keep` says, or else releases them.
@@ -345,7 +390,8 @@ impl<'e> Access<'e> {
     #[cold]
     #[inline(never)]
     fn keep_unreported(&mut self, shards: &mut LockedShards<'e>) {
-        self.kept = KeptLock::Unreported { _shards: std::mem::take(shards) };
+        let hidden = std::mem::take(&mut self.order.hidden);
+        self.kept = KeptLock::Pending(Box::new((hidden, std::mem::take(shards))));
     }
 
     /// Whether the shard is locked exclusively between commands: by the transaction, or left so by
@@ -359,18 +405,20 @@ impl<'e> Access<'e> {
     /// The lock that the last command left, if it is this shard's. Another one is released, since
     /// locks are taken in order.
     #[inline]
-    fn take_kept(&mut self, shard: u16) -> Option<LockedShards<'e>> {
+    fn take_kept(&mut self, shard: u16, scope: Scope<'_>) -> Option<LockedShards<'e>> {
         if matches!(self.kept, KeptLock::Nothing) {
             return None;
         }
         match std::mem::take(&mut self.kept) {
             KeptLock::Exclusive(kept) if kept.first().is_some_and(|it| it.0 == shard) => Some(kept),
+            KeptLock::Pending(kept) => self.reuse(*kept, &[shard], scope),
             _ => None,
         }
     }
 
     /// Locks a shard for reading, until [`Access::release_held`].
     pub(super) fn hold(&mut self, number: u16) -> Result<ShardReadGuard<'e>, Contended> {
+        probe::delay("before a lock");
         match &mut self.transaction {
             // A long scan that may block must not have to start again.
             None if self.blocking => {
@@ -378,7 +426,7 @@ impl<'e> Access<'e> {
             }
             None => self.wait_to_read(number).map(ShardReadGuard::Own),
             Some(_) => {
-                let shards = self.take_lock(number, Scope::NO_KEYS)?;
+                let shards = self.take_locks(&[number], Scope::NO_KEYS)?;
                 let place = shards.iter().position(|(held, _)| *held == number);
                 place.map(|place| ShardReadGuard::Borrowed(shards, place)).ok_or(Contended)
             }
@@ -408,7 +456,10 @@ impl<'e> Access<'e> {
     pub(super) fn wait_for(&self, shard: u16) -> Result<RwLockWriteGuard<'e, Shard>, Contended> {
         let core: &'e Core = self.core;
         let shard = &core.keyspace.shards()[usize::from(shard)];
-        match self.lock_timeout {
+        if let Some(locked) = shard.try_write() {
+            return Ok(locked);
+        }
+        let locked = match self.lock_timeout {
             None => Ok(shard.write()),
             Some(lock_timeout) => lock_with_timeout(
                 lock_timeout,
@@ -416,7 +467,9 @@ impl<'e> Access<'e> {
                 || shard.try_write(),
                 |deadline| shard.try_write_until(deadline),
             ),
-        }
+        };
+        self.publish_clock();
+        locked
     }
 
     /// Locks a shard for reading, shared with other readers.
@@ -430,7 +483,10 @@ impl<'e> Access<'e> {
         }
         let core: &'e Core = self.core;
         let shard = &core.keyspace.shards()[usize::from(shard)];
-        match self.lock_timeout {
+        if let Some(locked) = shard.try_read() {
+            return Ok(locked);
+        }
+        let locked = match self.lock_timeout {
             None => Ok(shard.read()),
             Some(lock_timeout) => lock_with_timeout(
                 lock_timeout,
@@ -438,7 +494,9 @@ impl<'e> Access<'e> {
                 || shard.try_read(),
                 |deadline| shard.try_read_until(deadline),
             ),
-        }
+        };
+        self.publish_clock();
+        locked
     }
 
     /// [`Access::wait_for`] for [`Access::look_for_value`], whose calls share one timeout.
@@ -470,9 +528,6 @@ fn lock_with_timeout<G>(
     try_lock: impl Fn() -> Option<G>,
     lock_until: impl Fn(Instant) -> Option<G>,
 ) -> Result<G, Contended> {
-    if let Some(locked) = try_lock() {
-        return Ok(locked);
-    }
     let deadline = time::now() + lock_timeout;
     for number in 1..=MAX_SPINS {
         if !is_taken()
@@ -491,6 +546,14 @@ fn lock_with_timeout<G>(
     lock_until(deadline).ok_or(Contended)
 }
 
+#[inline(always)]
+fn shard_among<'s>(shards: &'s mut LockedShards<'_>, number: u16) -> &'s mut Shard {
+    match &mut shards[..] {
+        [(_, only)] => only,
+        several => &mut several[several.partition_point(|(locked, _)| *locked < number)].1,
+    }
+}
+
 /// The keys' shards in locking order.
 pub(super) fn shards_of<'k>(keys: impl IntoIterator<Item = &'k Key<'k>>) -> SmallVec<[u16; 8]> {
     ascending(keys.into_iter().map(|key| key.shard))
@@ -506,6 +569,7 @@ pub(super) fn ascending(numbers: impl Iterator<Item = u16>) -> SmallVec<[u16; 8]
 impl Locked<'_, '_> {
     /// Releases the locks. No key can be read or written through this afterwards.
     pub fn release(&mut self) {
+        self.access.report_expired();
         self.access.return_locks(&mut self.shards, Keeping::Nothing);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::find::{Found, Location};
 use super::transaction::Newest;
-use super::{Access, Entry, Key, Locked, ValueInfo};
+use super::{Access, Entry, Key, Locked, Role, ValueInfo};
 use crate::Lsn;
 use crate::format::address::is_in_log;
 use crate::format::error::ReadError;
@@ -11,7 +11,7 @@ use crate::format::record::Kind;
 use crate::keyspace::index::Index;
 use crate::keyspace::missing::Part;
 use crate::keyspace::object::Object;
-use crate::keyspace::shard::{Shard, Space};
+use crate::keyspace::shard::{Hidden, Shard, Space};
 use crate::keyspace::usage::Use;
 use crate::log::Tier;
 
@@ -79,6 +79,7 @@ impl<'e> Locked<'_, 'e> {
         };
         access.depend_on_position(space.lsn);
         access.depend_on(found.changed);
+        access.note_met(found.meta);
         if touch {
             access.note_use(space, &found);
         }
@@ -192,6 +193,7 @@ impl<'e> Locked<'_, 'e> {
         };
         self.access.depend_on(found.changed);
         let end = found.meta.end();
+        self.access.note_met(found.meta);
         if end.is_over(self.access.now_ms) {
             self.expire(key, &found);
             return Ok(None);
@@ -224,7 +226,7 @@ impl<'e> Locked<'_, 'e> {
             // The clock may be wrong, and a mark would cover every key that expires earlier.
             self.log_tombstone(key, found)
         };
-        let Some(position) = logged else { return self.access.met_expired.set(true) };
+        let Some(position) = logged else { return self.access.uses_clock.set(true) };
         // A crash that loses this record could bring an older one back.
         if is_in_log(found.changed) {
             self.shard(key).view.note_deletion(key.hash, found.changed + 1);
@@ -232,10 +234,20 @@ impl<'e> Locked<'_, 'e> {
         self.shard(key).view.note_deletion(key.hash, position);
         self.access.depend_on_position(position);
         self.access.wrote |= position != 0;
+        core.command_clock.pass(end.at_ms);
+        let view = &core.keyspace.views()[usize::from(key.shard)];
+        let _hidden =
+            core.expiry.observer().follows_expiry(end.change()).then(|| Hidden::new(view));
         self.remove(key, found.place, found.slot);
-        self.shard(key).view.reservation.note_expiry(end.at_ms);
+        view.reservation.note_expiry(end.at_ms);
         core.count_expired(end);
-        self.access.note_expired(key, end);
+        if self.access.order.role >= Role::Writer && !self.access.is_in_transaction() {
+            self.access.note_expired(key, end);
+        } else if key.space < core.reserved_space() {
+            // The lock will not be kept until the caller reports its changes.
+            core.note_expired(key.space.into(), key.bytes, end);
+            core.notify_expired();
+        }
     }
 
     /// Returns the position after the tombstone, or `None` if the log takes no writes now.
@@ -338,6 +350,15 @@ impl<'e> Locked<'_, 'e> {
 }
 
 impl Access<'_> {
+    /// Notes whether the open transaction's result depends on its time.
+    #[inline(always)]
+    fn note_met(&mut self, meta: Meta) {
+        if self.transaction.is_some() {
+            self.has_met_expiry |= meta.expiry_ms != 0
+                || meta.flags != 0 && self.core.collections.codec().has_expiring_parts(meta);
+        }
+    }
+
     /// Whether an entry is live, and its value needs neither loading nor decoding.
     #[inline(always)]
     fn is_ready(&self, space: &Space, found: &Found) -> bool {

@@ -30,6 +30,8 @@ mod locks;
 mod log_order;
 mod lookup;
 mod object;
+mod one_moment;
+mod order;
 mod pages;
 mod pending;
 mod pending_memory;
@@ -55,6 +57,7 @@ pub use held_keys::MAX_HELD_KEYS;
 use locks::{Keeping, KeptLock, LockedKeys};
 pub use locks::{LockUsage, Locked};
 pub(crate) use log_order::LogOrderEntry;
+pub use order::{Gate, Restart, Role};
 pub use pages::Keep;
 pub use pinned_object::PinnedObject;
 pub use pinned_value::PinnedValue;
@@ -124,7 +127,7 @@ pub struct EarlierCommands {
     wrote: bool,
 }
 
-/// The engine as one batch of commands sees it: one time, one epoch, and the log position that its
+/// The engine as one batch of commands sees it: its time, one epoch, and the log position that its
 /// replies depend on. Short-lived: no memory is reclaimed while it exists.
 pub struct Access<'e> {
     core: &'e Core,
@@ -135,7 +138,10 @@ pub struct Access<'e> {
     /// 0, except during a [`FollowerRead`].
     margin_ms: u64,
     /// The result depends on the clock, as when an expired key was left in place.
-    met_expired: Cell<bool>,
+    uses_clock: Cell<bool>,
+    /// The open transaction has found a key that has an expiry.
+    has_met_expiry: bool,
+    order: order::Order<'e>,
     /// The second with which accesses to keys are recorded.
     now_s: u32,
     lock_timeout: Option<Duration>,
@@ -188,7 +194,9 @@ impl<'e> Access<'e> {
             now_ms,
             clock_ms: now_ms,
             margin_ms: 0,
-            met_expired: Cell::new(false),
+            uses_clock: Cell::new(false),
+            has_met_expiry: false,
+            order: order::Order::default(),
             now_s: core.time.steady_s(now_ms),
             lock_timeout: None,
             lookahead_wait: Duration::ZERO,
@@ -254,11 +262,11 @@ impl<'e> Access<'e> {
         self.now_ms = if replaying { 0 } else { self.clock_ms + self.margin_ms };
     }
 
-    /// Marks the running read as depending on the clock, so that a follower leaves it to the
-    /// leader.
+    /// Marks the running command as depending on the clock. Its reads then wait for a key's holder,
+    /// and a follower leaves them to the leader.
     #[inline]
     pub fn depend_on_clock(&self) {
-        self.met_expired.set(true);
+        self.uses_clock.set(true);
     }
 
     /// See [`Engine::is_clock_steady`](crate::Engine::is_clock_steady).

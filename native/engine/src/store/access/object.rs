@@ -390,7 +390,7 @@ impl Locked<'_, '_> {
             }
         }
         self.access.core.retally(space, handle);
-        self.access.note_listing(space, address, Some(before), Some(meta));
+        self.access.note_listing(space, key, address, Some(before), Some(meta));
     }
 
     /// Rewrites the value's base if it has too many deltas: at once if it is small, else in the

@@ -6,6 +6,7 @@ use ferric_runtime::thread;
 use smallvec::SmallVec;
 
 use super::find::Location;
+use super::locks::Keeping;
 use super::{Access, Entry, Key, Locked};
 use crate::format::address::is_in_log;
 use crate::format::error::{ReadError, WriteError};
@@ -293,11 +294,12 @@ impl<'e> Locked<'_, 'e> {
     /// Runs `act` without the locks of the shards, in which something is reserved.
     fn unlocked(&mut self, act: impl FnOnce(&mut Access<'e>)) {
         self.revert_tentative();
+        self.access.report_expired();
         let has_whole_shards = self.shards.iter().all(|(_, it)| it.has_reserved(Scope::NO_KEYS));
         let numbers: SmallVec<[u16; 8]> = self.shards.drain(..).map(|(number, _)| number).collect();
         let core = self.access.core;
         act(self.access);
-        self.access.keeps = super::Keeping::Nothing;
+        self.access.keeps = Keeping::Nothing;
         if has_whole_shards {
             let lock =
                 |&number: &u16| (number, core.keyspace.shards()[usize::from(number)].write());
@@ -340,7 +342,6 @@ impl<'e> Locked<'_, 'e> {
         }
         let max_bytes =
             if self.access.blocking { MAX_BLOCKING_SPILL_BYTES } else { MAX_SPILL_BYTES };
-        let mut overdue = Vec::new();
         for due in std::mem::take(&mut self.access.spills) {
             if self.shards.iter().any(|(locked, _)| *locked == due.shard)
                 && let Some(space) = self.space_with(due.space)
@@ -348,16 +349,14 @@ impl<'e> Locked<'_, 'e> {
                 let key = self.key(space, due.shard, &due.name);
                 let _ = self.spill(&key, max_bytes);
                 if self.tend_pages(&key, &due) && self.access.blocking {
-                    overdue.push(due);
+                    self.access.order.overdue.push(due);
                 }
             }
         }
         self.access.spills.clear();
-        if !overdue.is_empty() {
+        if !self.access.order.overdue.is_empty() && self.access.keeps != Keeping::UntilReported {
             self.release();
-            let core = self.access.core;
-            let help = || overdue.iter().for_each(|due| help_write_back(core, due));
-            self.access.guard.repin_after(help);
+            self.access.help_with_overdue();
         }
     }
 
@@ -420,5 +419,15 @@ impl<'e> Locked<'_, 'e> {
         let (root, len) = ((key, Meta { flags, ..found.meta }), page.bytes.len());
         self.write_pages(root, family, &[(id.number, page.bytes)], &page.delta, Tier::Write)?;
         Ok(Some(len))
+    }
+}
+
+impl Access<'_> {
+    /// Helps to write back the values that have too many changes. Nothing may be locked.
+    pub(super) fn help_with_overdue(&mut self) {
+        let core = self.core;
+        for due in std::mem::take(&mut self.order.overdue) {
+            self.guard.repin_after(|| help_write_back(core, &due));
+        }
     }
 }

@@ -42,7 +42,7 @@ impl<'e> Access<'e> {
         key: &Key<'_>,
         is_wanted: impl FnOnce(&Entry<'_>) -> bool,
     ) -> Option<usize> {
-        if self.is_in_transaction() {
+        if self.is_in_transaction() || self.reads_under_lock() {
             return None;
         }
         let core = self.core;

@@ -4,12 +4,14 @@
 //! place: records that were handed to the committer never change, and memory outlives the epoch. A
 //! record that may still be updated in place, and a value that is an object, are read under the
 //! shared lock. A read that changes something takes the exclusive lock: to remove an expired key,
-//! or to turn a value into an object.
+//! or to turn a value into an object. So does one whose result [depends on the clock](super::order).
+
+use ferric_runtime::sim::probe;
 
 use super::find::{Found, Location};
 use super::locks::{Keeping, KeptLock};
 use super::object::Need;
-use super::{Access, Entry, Key, ValueInfo};
+use super::{Access, Entry, Key, Role, ValueInfo};
 use crate::format::address::is_in_log;
 use crate::format::error::ReadError;
 use crate::format::meta::Meta;
@@ -58,7 +60,7 @@ impl Access<'_> {
     ) -> Result<R, ReadError> {
         // If the lock is held already, a lookup without it would gain nothing, and would miss a
         // transaction's pending writes.
-        let (lookup, depends) = if self.has_locked(key.shard) {
+        let (lookup, depends) = if self.has_locked(key.shard) || self.reads_under_lock() {
             (Lookup::Unclear, 0)
         } else {
             self.look_up_unlocked(key, Purpose { touch, value: true })
@@ -92,10 +94,15 @@ impl Access<'_> {
         touch: bool,
         use_entry: F,
     ) -> Result<SharedRead<R, F>, ReadError> {
-        if self.has_locked(key.shard) {
+        if self.has_locked(key.shard) || self.reads_under_lock() {
             return Ok(SharedRead::NotPossible(use_entry));
         }
+        self.check_clock()?;
         let shard = self.wait_to_read(key.shard)?;
+        self.check_clock()?;
+        if shard.view.unsettled.any() {
+            self.give_way(key.shard, Some(key.hash))?;
+        }
         let space = &shard.spaces[usize::from(key.space)];
         let now_s = self.now_s;
         let found = self
@@ -148,12 +155,15 @@ impl Access<'_> {
     /// # Errors
     /// As for [`Access::read`].
     pub fn value_info(&mut self, key: &Key<'_>) -> Result<Option<ValueInfo>, ReadError> {
-        let (lookup, depends) = match self.has_locked(key.shard) {
-            true => (Lookup::Unclear, 0),
-            false => self.look_up_unlocked(key, Purpose { touch: false, value: false }),
-        };
+        if self.has_locked(key.shard) || self.reads_under_lock() {
+            return self.acquire(key)?.value_info(key);
+        }
+        let (lookup, depends) = self.look_up_unlocked(key, Purpose { touch: false, value: false });
         let value_info = match lookup {
-            Lookup::Unclear => return self.acquire(key)?.value_info(key),
+            Lookup::Unclear => {
+                self.check_clock()?;
+                return self.acquire(key)?.value_info(key);
+            }
             Lookup::Absent => None,
             Lookup::Entry(Entry { meta, idle_seconds, .. }, _) => {
                 Some(ValueInfo { meta, is_object: false, idle_seconds })
@@ -213,6 +223,8 @@ impl Access<'_> {
         const UNCLEAR: (Lookup<'_>, u64) = (Lookup::Unclear, 0);
         let (core, guard) = (self.core, &self.guard);
         let view = &core.keyspace.views()[usize::from(key.shard)];
+        probe::delay("before a read");
+        let settled = view.unsettled.state();
         let below = view.stable_below();
         let Some(space) = view.space(key.space, guard).filter(|_| below > 0) else {
             return UNCLEAR;
@@ -226,6 +238,11 @@ impl Access<'_> {
             // A record that cannot be read here may be the key's: the search ends there.
             record.is_none_or(|record| record.has_key(key.bytes))
         });
+        if !view.unsettled.none_since(settled) && self.order.role != Role::Background
+            || self.is_behind() && self.order.role == Role::Command
+        {
+            return UNCLEAR;
+        }
         let Some(slot) = found else {
             let deleted = view.deleted(key.hash).max(space.lsn);
             // An index that was emptied meanwhile loses its keys without a note in this view.

@@ -64,7 +64,7 @@ impl Access<'_> {
         let (number, shard) = match &self.kept {
             KeptLock::Exclusive(shards) => shards.first().map(|(number, it)| (number, &**it))?,
             KeptLock::Shared(number, shard) => (number, &**shard),
-            KeptLock::Nothing | KeptLock::Unreported { .. } => return None,
+            KeptLock::Nothing | KeptLock::Pending(_) => return None,
         };
         let space = shard.spaces.get(usize::from(recent.space))?;
         let slot = space.index.live_slot(recent.place).filter(|_| *number == recent.shard)?;

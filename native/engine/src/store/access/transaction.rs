@@ -16,6 +16,7 @@
 use std::sync::Arc;
 
 use ferric_runtime::random::HashSet;
+use ferric_runtime::sim::probe::{self, is_broken};
 use smallvec::SmallVec;
 
 use super::flush_swap::Arrangement;
@@ -25,7 +26,7 @@ use super::pending::{Change, Pending, Value};
 use super::pending_memory::PendingMemory;
 use super::tentative::TentativeObject;
 use super::write::check_sizes;
-use super::{Access, Entry, Key, Locked, Op, ValueInfo};
+use super::{Access, Entry, Hint, Key, Locked, Op, ValueInfo};
 use crate::format::error::{Contended, ReadError, WriteError};
 use crate::format::meta::{Change as ChangeKind, Meta};
 use crate::keyspace::missing::Part;
@@ -60,6 +61,9 @@ pub(super) struct Transaction<'e> {
     /// A command needed a shard that is not locked, or a key that a long command has reserved.
     widen: bool,
     has_met_reserved_key: bool,
+    /// Others have been able to use keys that it had yet to use, and one has done so at a later time.
+    pub(super) has_shared_shards: bool,
+    follows_later_command: bool,
     /// The pending flushes and swaps, if any.
     arrangement: Option<Arrangement>,
     pending: Pending,
@@ -93,6 +97,8 @@ impl<'e> Transaction<'e> {
             pauses: 0,
             widen: false,
             has_met_reserved_key: false,
+            has_shared_shards: false,
+            follows_later_command: false,
             arrangement: None,
             pending: Pending::default(),
             bytes: 0,
@@ -147,6 +153,7 @@ impl<'e> Transaction<'e> {
         used.sort_unstable();
         used.dedup();
         self.reserved.clear();
+        self.has_shared_shards = true;
         Some(used[..].into())
     }
 
@@ -183,6 +190,12 @@ impl<'e> Transaction<'e> {
         self.widen = true;
         self.has_met_reserved_key = true;
         Contended
+    }
+
+    /// Notes that a command with a later time may have used this key before the transaction did.
+    pub(super) fn note_later_use(&mut self, key: &Hint) {
+        let is_declared = self.held.as_ref().is_some_and(|held| held.is_declared(key));
+        self.follows_later_command |= self.has_shared_shards && !is_declared;
     }
 
     /// The shards of the keys that it has written or claimed, ascending.
@@ -301,10 +314,22 @@ impl<'e> Access<'e> {
         let used = (self.blocking && shards.is_some()).then(Vec::new);
         let shards = match shards {
             Some(numbers) => self.take_locks(&ascending(numbers), Scope::NO_KEYS)?,
-            None => self.take_shards(&self.every_shard())?,
+            None => {
+                let shards = self.take_shards(&self.every_shard())?;
+                shards.iter().try_for_each(|(number, _)| self.give_way(*number, None))?;
+                shards
+            }
         };
-        self.transaction = Some(Box::new(Transaction::new(shards, used)));
+        self.open(Box::new(Transaction::new(shards, used)));
         Ok(())
+    }
+
+    /// Fixes the time of a transaction that has got its shards or keys.
+    #[inline]
+    pub(super) fn open(&mut self, transaction: Box<Transaction<'e>>) {
+        self.catch_up();
+        self.has_met_expiry = false;
+        self.transaction = Some(transaction);
     }
 
     /// Lets the open transaction wait for keys on disk, on a thread that may block: scans and
@@ -387,6 +412,14 @@ impl<'e> Access<'e> {
     /// See [`WriteError`]; nothing has happened then. One that holds keys may also find that it
     /// [needs more shards](Access::needs_more_shards), and has to be rolled back.
     pub fn commit(&mut self) -> Result<(), WriteError> {
+        if let Some(transaction) = &mut self.transaction
+            && transaction.follows_later_command
+            && (self.uses_clock.get() || self.has_met_expiry)
+            && !is_broken("a script keeps its time after a later command")
+        {
+            probe::mark("a transaction restarted for its time");
+            return Err(ReadError::from(transaction.note_conflict()).into());
+        }
         if self.holds_keys() {
             self.lock_for_commit().map_err(ReadError::from)?;
         }
@@ -397,6 +430,8 @@ impl<'e> Access<'e> {
         } = *transaction;
         let plan = arrangement.as_ref().filter(|it| !it.is_noop());
         let mut locked = Locked { access: self, shards };
+        // Also without writes, because it may have messages.
+        locked.access.pass_gate()?;
         pending.finish(|ops, updates| {
             let mut fetched = WorkingSet::default();
             loop {

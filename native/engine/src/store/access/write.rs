@@ -109,6 +109,7 @@ impl Locked<'_, '_> {
     #[inline(never)]
     fn put_one(&mut self, key: &Key<'_>, meta: Meta, value: &[u8]) -> Result<(), WriteError> {
         check_sizes(key.bytes, value.len())?;
+        self.begin_write()?;
         let (access, shard) = self.parts(key);
         let (core, old) = (access.core, access.find_inline(shard, key, Part::Name)?);
         let space = shard.spaces[usize::from(key.space)].id;
@@ -144,7 +145,7 @@ impl Locked<'_, '_> {
         let entry = old.map(|found| (found.place, found.slot));
         access.point(shard, key, (entry, replaced_len), address, meta, len);
         let (space, before) = (&mut shard.spaces[usize::from(key.space)], old.map(|it| it.meta));
-        access.note_listing(space, address, before, Some(meta));
+        access.note_listing(space, key, address, before, Some(meta));
         access.note_put(key, before.map(Meta::end), access.update());
         Ok(())
     }
@@ -180,7 +181,13 @@ impl Locked<'_, '_> {
         }
         match ops {
             [Op::Put { key, meta, value }] => self.put_one(key, *meta, value),
-            [Op::Patch { key, meta, delta }] if self.patch_last(key, *meta, delta)? => Ok(()),
+            [Op::Patch { key, meta, delta }] => {
+                self.begin_write()?;
+                if self.patch_last(key, *meta, delta)? {
+                    return Ok(());
+                }
+                self.write_arranged(ops, &[], None)
+            }
             _ => self.write_arranged(ops, &[], None),
         }
     }
@@ -210,6 +217,7 @@ impl Locked<'_, '_> {
         plan: Option<&Arrangement>,
         is_unchanged: bool,
     ) -> Result<(), WriteError> {
+        self.begin_write()?;
         let arranging = plan.map(|plan| self.begin_arranging(plan));
         let arranging = arranging.as_ref();
         let old = self.old(ops, updates, arranging)?;

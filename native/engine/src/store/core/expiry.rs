@@ -27,12 +27,21 @@ pub(crate) struct Expiry {
     observer: Arc<dyn Observer>,
     /// Expired keys that were removed in the background and not yet reported to the observer.
     unreported: Mutex<Vec<Changed>>,
+    /// Written under that mutex, which it spares most callers.
+    has_unreported: AtomicBool,
 }
 
 impl Expiry {
     pub(super) fn new(options: &Options) -> Expiry {
         let ((marks, unreported), observer) = (Default::default(), Arc::clone(&options.observer));
-        Expiry { marks, is_sweeping: AtomicBool::new(true), observer, unreported }
+        let has_unreported = AtomicBool::new(false);
+        Expiry { marks, is_sweeping: AtomicBool::new(true), observer, unreported, has_unreported }
+    }
+
+    fn queue(&self, key: Changed) {
+        let mut unreported = self.unreported.lock();
+        unreported.push(key);
+        self.has_unreported.store(true, Ordering::Release);
     }
 
     #[inline]
@@ -110,13 +119,14 @@ impl Core {
         // There are at most 2^16 - 1.
         let (space, change) = (space as u16, end.change());
         if !self.time.is_reported(end.at_ms) && self.expiry.observer().changed(space, key, change) {
-            self.expiry.unreported.lock().push(Changed { space, key: key.into(), change });
+            self.expiry.queue(Changed { space, key: key.into(), change });
         }
     }
 
-    /// Adds expired keys to those that [`Core::notify_expired`] reports.
-    pub(crate) fn defer_expired(&self, keys: Vec<Changed>) {
-        self.expiry.unreported.lock().extend(keys);
+    /// Reports these expired keys, for which the observer has asked.
+    pub(crate) fn report_expired(&self, keys: impl Iterator<Item = Changed>) {
+        keys.for_each(|key| self.expiry.queue(key));
+        self.notify_expired();
     }
 
     /// Counts a key that is removed because it has expired.
@@ -124,11 +134,16 @@ impl Core {
         Counters::add(&self.log.counters.expired, u64::from(!end.of_contents));
     }
 
-    /// Reports expired keys to the observer. Called without locks.
+    /// Reports expired keys to the observer. Call it before unlocking their shard, so that the
+    /// report precedes that of their next change.
     pub(crate) fn notify_expired(&self) {
-        let keys = std::mem::take(&mut *self.expiry.unreported.lock());
-        if !keys.is_empty() {
-            self.expiry.observer().expired(keys);
+        let Expiry { observer, unreported, has_unreported, .. } = &self.expiry;
+        if has_unreported.load(Ordering::Acquire) && (self.log.follows() || observer.can_report()) {
+            // Locked throughout, because these may include another thread's keys.
+            let mut unreported = unreported.lock();
+            observer.expired(std::mem::take(&mut *unreported));
+            has_unreported.store(false, Ordering::Release);
+            drop(unreported);
             self.log.notify_waiters_called();
         }
     }

@@ -2,6 +2,7 @@
 
 mod budget;
 mod collections;
+mod command_clock;
 mod expiry;
 mod health;
 mod keyspace;
@@ -32,6 +33,7 @@ use crate::log::{Log, SegmentState};
 use crate::store::options::Options;
 pub(crate) use budget::open_segment_window;
 use collections::Collections;
+pub(crate) use command_clock::CommandClock;
 use expiry::Expiry;
 use health::Health;
 use keyspace::Keyspace;
@@ -53,6 +55,7 @@ const BATCH: usize = 512;
 pub(crate) struct Core {
     pub log: Arc<Log>,
     pub time: Time,
+    pub command_clock: Box<CommandClock>,
     pub storage: Storage,
     pub retention: Retention,
     pub keyspace: Keyspace,
@@ -79,6 +82,7 @@ impl Core {
     ) -> Core {
         Core {
             log,
+            command_clock: Box::default(),
             time: Time::new(Arc::clone(&options.clock)),
             storage: Storage::new(options, manifest),
             retention: Retention::new(options),

@@ -40,8 +40,8 @@ impl Batch<'_> {
     }
 
     fn report_evictions(&mut self, earlier: EarlierCommands) {
-        if self.access.has_changed() || !self.events.is_empty() {
-            self.propagate_changes(None);
+        if self.session.client().mailbox().bytes() > 0 {
+            self.has_held_messages = true;
             // Keys that the client tracks may have been evicted. It gets those invalidations before
             // the reply.
             self.take_mail(usize::MAX);

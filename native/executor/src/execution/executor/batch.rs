@@ -20,6 +20,7 @@ use crate::base::progress::{Exclusive, Next, PinnedReply};
 use crate::execution::memory::MAX_UNCHARGED_ARG_BYTES;
 use crate::execution::scripts;
 use crate::node::context::Args;
+use crate::node::forward::calls::Counted;
 use crate::node::forward::drain::Permit;
 use crate::node::server::Server;
 use crate::node::session::{ReplyMode, Session};
@@ -91,6 +92,10 @@ pub struct Batch<'c> {
     pub(super) merged: u64,
     /// The previous command, if it was executed here without a fault.
     pub(super) succeeded: Option<&'static CommandEntry>,
+    /// Set while fences wait for this call.
+    pub(super) counted: Option<Counted<'c>>,
+    /// How many orphans there had been when a call on a worker began.
+    pub(super) known_orphans: u64,
 }
 
 impl<'c> Batch<'c> {
@@ -122,13 +127,15 @@ impl<'c> Batch<'c> {
             || has_low_slowlog_threshold(server)
             || server.node.observation.key_profile.is_on();
         Batch {
+            counted: Some(server.node.router.calls.admit()),
+            known_orphans: if long { server.clients().orphans.registered() } else { 0 },
             measures,
             has_long_limits,
             start,
             clocked: 0,
             reply,
             meter: Meter::new(server.stats(), slice, is_timed),
-            events: Events::new(server.config().events()),
+            events: Events::reported_to(server.config().events(), server),
             failure: if leads { server.engine().failure() } else { None },
             audited: server.audit().is_on(),
             full: leads && server.engine().paused().is_some(),
@@ -162,10 +169,18 @@ impl<'c> Batch<'c> {
         }
     }
 
-    /// Sets up the access, and removes hash fields that are due.
+    /// Sets up the access, and removes hash fields that are due. Unless `is_live`, the time stands
+    /// still.
     #[inline(always)]
-    pub fn begin(&mut self) {
+    pub fn begin(&mut self, is_live: bool) {
         let Batch { server, access, .. } = self;
+        self.session.note_rights();
+        if is_live {
+            access.follow_clock(self.now_us / 1000);
+        }
+        if server.node.observer.announces_writes() || server.node.observation.monitors.any() {
+            access.hide_writes();
+        }
         access.set_blocking(self.long);
         access.set_caller_syncs(self.session.own_thread && !server.config().is_async());
         access.set_lock_timeout(if self.has_long_limits {
@@ -176,10 +191,6 @@ impl<'c> Batch<'c> {
         if self.leads && server.field_expiry().remove_due(access, server.shards(), &self.events) {
             // This time belongs to no command.
             self.meter.restart();
-        }
-        if self.access.has_changed() || !self.events.is_empty() {
-            // Hash fields have expired, which no client caused.
-            self.propagate_changes(None);
         }
     }
 
@@ -266,6 +277,11 @@ impl<'c> Batch<'c> {
 
     /// Looks up, admits and runs a command, and applies the reply mode.
     pub(super) fn dispatch(&mut self, args: Args<'_>) -> Ran {
+        if self.session.running.fence.is_some()
+            && let Some(ran) = self.resume_fenced(args)
+        {
+            return ran;
+        }
         if self.routes
             && let Some(ran) = self.intercept(args)
         {
@@ -293,7 +309,7 @@ impl<'c> Batch<'c> {
                 Ran::Done
             }
             Ok(entry) => match self.postponed(entry, args) {
-                Some(wait) => Ran::Stopped(wait),
+                Some(ran) => ran,
                 None if self.session.multi().is_some() && !entry.is(Trait::Immediate) => {
                     self.sample(entry, args);
                     self.queue(entry, args);
@@ -308,6 +324,9 @@ impl<'c> Batch<'c> {
         };
         if self.session.reply_mode != ReplyMode::On && !matches!(ran, Ran::Stopped(_)) {
             self.drop_reply(mark, args);
+        }
+        if self.session.earlier_mail.is_some() {
+            self.insert_earlier_mail(mark);
         }
         ran
     }

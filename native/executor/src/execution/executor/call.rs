@@ -72,7 +72,7 @@ impl Server {
     ) -> (Progress, bool) {
         let (start, now_us) = (out.len(), wall_clock_us());
         let mut batch = Batch::new(self, session, permit, out, long, now_us);
-        batch.begin();
+        batch.begin(true);
         let arg_bytes: usize = args.iter().map(|arg| arg.len()).sum();
         batch.is_large = arg_bytes > MAX_UNCHARGED_ARG_BYTES;
         let (next, stopped) = match batch.call_or_resume(args) {

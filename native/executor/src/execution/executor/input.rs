@@ -29,7 +29,7 @@ impl Server {
         out: &mut Vec<u8>,
         long: bool,
     ) -> Progress {
-        self.execute_at(session, bytes, out, long, wall_clock_us())
+        self.execute_with(session, bytes, (out, None), long, None)
     }
 
     /// Like `execute`, at a given Unix time in microseconds.
@@ -41,7 +41,7 @@ impl Server {
         long: bool,
         now_us: u64,
     ) -> Progress {
-        self.execute_with(session, bytes, (out, None), long, now_us)
+        self.execute_with(session, bytes, (out, None), long, Some(now_us))
     }
 
     /// [`Server::execute`] for a caller that sends the replies at once and must not block. The last
@@ -53,8 +53,8 @@ impl Server {
         bytes: &[u8],
         out: &mut Vec<u8>,
     ) -> (Progress, Option<PinnedReply<'_>>) {
-        let (mut pinned, now_us) = (None, wall_clock_us());
-        let progress = self.execute_with(session, bytes, (out, Some(&mut pinned)), false, now_us);
+        let mut pinned = None;
+        let progress = self.execute_with(session, bytes, (out, Some(&mut pinned)), false, None);
         // The replies may have been withdrawn.
         (progress, pinned.filter(|pinned| pinned.at < out.len()))
     }
@@ -75,8 +75,10 @@ impl Server {
         bytes: &[u8],
         (out, pinned): (&mut Vec<u8>, Option<&mut Option<PinnedReply<'s>>>),
         long: bool,
-        now_us: u64,
+        fixed_us: Option<u64>,
     ) -> Progress {
+        let now_us = fixed_us.unwrap_or_else(wall_clock_us);
+        ferric_runtime::sim::probe::delay("after reading the clock");
         if session.is_closing() {
             return Progress::closed();
         }
@@ -116,8 +118,15 @@ impl Server {
         {
             return progress;
         }
-        let Completed { mut progress, needs_lease, has_only_read } =
-            run_batch(self, session, &permit, bytes, (out, pinned), long, now_us);
+        let Completed { mut progress, needs_lease, has_only_read } = run_batch(
+            self,
+            session,
+            &permit,
+            bytes,
+            (out, pinned),
+            long,
+            (now_us, fixed_us.is_none()),
+        );
         let has_lapsed = needs_lease && !self.serves();
         // A stopped read is still in the input, behind the reads that are kept for repetition.
         if let Some(mut reads) = kept.filter(|_| has_only_read)
@@ -193,7 +202,7 @@ fn run_batch<'s>(
     bytes: &[u8],
     (out, pinned): (&mut Vec<u8>, Option<&mut Option<PinnedReply<'s>>>),
     long: bool,
-    now_us: u64,
+    (now_us, is_live): (u64, bool),
 ) -> Completed {
     // Take the input out of the session, so that the decoder can borrow it while commands change the
     // session.
@@ -201,7 +210,7 @@ fn run_batch<'s>(
     let limits = server.limits(session);
     let mut feed = input.decoder.feed(bytes, &limits);
     let mut batch = Batch::new(server, session, permit, out, long, now_us);
-    batch.begin();
+    batch.begin(is_live);
     batch.takes_streams = true;
     if pinned.is_some() && !batch.measures {
         batch.reply.allow_gap();
@@ -210,7 +219,12 @@ fn run_batch<'s>(
     // reply to a blocked command, which may precede the messages that it caused.
     let waited = batch.session.blocked().is_some();
     let flooded = !waited && !batch.take_mail(MAX_REPLY_BYTES);
-    let stopped = if flooded { Some(Next::Again) } else { batch.resume_blocked() };
+    let stopped = match flooded {
+        // Only now would the killer's fence wait for this call.
+        _ if batch.session.client().is_killed() => Some(Next::Control(Control::Close)),
+        true => Some(Next::Again),
+        false => batch.resume_blocked(),
+    };
     let resumed = stopped.is_some();
     let next = stopped.unwrap_or_else(|| batch.drain(&mut feed, &mut input.slices, limits));
     drop(feed);

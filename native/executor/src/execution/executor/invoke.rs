@@ -61,6 +61,10 @@ impl<'c> Batch<'c> {
         if tracks {
             self.server.track(self.session.client(), (entry, args), None);
         }
+        if self.long {
+            self.begin_uncounted(entry, args);
+        }
+        self.start(entry);
         let mut mark = self.reply.len();
         let (mut outcome, mut control) = (Err(Fault::Rerun(Rerun::Long)), None);
         let read = matches!(self.reading, reads::Reading::Here(_))
@@ -73,15 +77,15 @@ impl<'c> Batch<'c> {
         // snapshots of what they read.
         if !(entry.command.long || self.is_large && entry.has(Flag::DenyOom)) {
             self.access.keep_locked(entry.is_quick && args.len() <= MAX_QUICK_ARGS);
-            if self.server.config().events().are_any() {
-                self.keep_for_events(entry);
-            }
             (outcome, control) = self.invoke(entry, args, false, run.as_deref_mut());
         }
         if let Some(run) = run {
             (args, mark) = run.last();
             self.meter.add_calls(run.succeeded());
             self.session.skip_seeds(run.succeeded());
+        }
+        if matches!(outcome, Err(Fault::Rerun(Rerun::Contended))) {
+            (outcome, control) = self.restart((entry, args), false, mark);
         }
         if self.long && outcome == Err(Fault::Rerun(Rerun::Long)) {
             (outcome, control) = self.invoke_long(entry, args, mark);
@@ -96,7 +100,7 @@ impl<'c> Batch<'c> {
             self.make_async(earlier);
         }
         self.succeeded = outcome.is_ok().then_some(entry);
-        let ran = match outcome {
+        let mut ran = match outcome {
             Ok(()) => control.map_or(Ran::Done, Ran::Control),
             Err(fault) => {
                 let fault = self.fail_if_script_busy(entry, fault);
@@ -105,10 +109,10 @@ impl<'c> Batch<'c> {
             }
         };
         if let Ran::Stopped(next) = &ran {
-            self.access.keep_locked(false);
+            self.events.truncate(0);
+            self.unlock_unless_reporting();
             self.meter.stopped();
             self.session.note_stop(next, self.server.engine());
-            self.events.truncate(0);
         } else {
             let took = self.meter.end();
             // A blocked command is measured when it is served.
@@ -125,7 +129,6 @@ impl<'c> Batch<'c> {
                 self.unlock_unless_reporting();
                 self.show(entry, args);
             }
-            self.session.command_done();
             if self.audited {
                 self.unlock_unless_reporting();
                 self.server.audit().ran(entry, args, self.session.client());
@@ -134,11 +137,17 @@ impl<'c> Batch<'c> {
                 self.session.end_caching_choice(entry);
             }
         }
-        if self.access.has_changed()
+        if self.access.has_unreported()
             || !self.events.is_empty()
             || self.server.node.blocked.len() > 0
         {
-            self.propagate_changes(Some(self.session.id()));
+            self.propagate_changes();
+        }
+        if self.long || self.session.running.fence.is_some() {
+            ran = self.end_uncounted(entry, mark, ran);
+        }
+        if !matches!(ran, Ran::Stopped(_)) {
+            self.session.command_done();
         }
         ran
     }

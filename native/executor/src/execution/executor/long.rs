@@ -41,6 +41,7 @@ impl Batch<'_> {
                     work.wait();
                     engine.make_room();
                 });
+                self.access.publish_clock();
                 self.session.running.restarted = Some(time::now());
                 continue;
             }
@@ -80,11 +81,17 @@ impl Batch<'_> {
         let mut control = None;
         let outcome = memory::limited(memory::refusable_alone(entry, args), || {
             memory::charge_arguments(entry, args)?;
-            let invoked = self.invoke(entry, args, true, None);
+            self.start(entry);
+            let mut invoked = self.invoke(entry, args, true, None);
+            if invoked.0 == Err(Fault::Rerun(Rerun::Contended)) {
+                invoked = self.restart((entry, args), true, mark);
+            }
             control = invoked.1;
             invoked.0
         });
         self.reply.set_meter(None);
+        // The next command must not take effect with the time from before this one.
+        self.access.publish_clock();
         self.session.may_stream = None;
         if matches!(outcome, Err(Fault::Rerun(_) | Fault::Ended(_))) {
             self.session.set_streamed(None);

@@ -1,35 +1,98 @@
-//! Commands that have to wait until CLIENT PAUSE is over.
+//! Commands that have to wait until CLIENT PAUSE is over, or for the writes of a closed connection.
 
 use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, Flag, Trait};
+use ferric_runtime::sim::probe::{self, is_broken};
 
+use super::Ran;
 use super::batch::Batch;
+use super::limits::POLL_AGAIN;
 use crate::base::clock::steady_ms;
 use crate::base::control::Control;
 use crate::base::progress::Next;
+use crate::state::clients::orphans::Footprint;
+use crate::state::refusal::Refusal;
 use crate::state::transactions::Multi;
 
 impl Batch<'_> {
-    /// Returns how a command has to wait, if a pause applies to it. Monitors are never paused.
+    /// Whether any command may have to wait.
     #[inline]
-    pub(super) fn postponed(&mut self, entry: &CommandEntry, args: Args<'_>) -> Option<Next> {
-        if !self.server.node.pause.is_active() || self.session.is_monitor() {
-            return None;
-        }
-        self.postpone(entry, args)
+    pub(super) fn may_postpone(&self) -> bool {
+        self.server.node.pause.is_active() || self.server.clients().orphans.are_any()
     }
 
+    /// Stops a command that has to wait.
+    #[inline]
+    pub(super) fn postponed(&mut self, entry: &CommandEntry, args: Args<'_>) -> Option<Ran> {
+        if !self.may_postpone() {
+            return None;
+        }
+        self.await_pause(entry, args).map(Ran::Stopped).or_else(|| self.await_orphans(entry, args))
+    }
+
+    /// Returns how a command has to wait, if a pause applies to it. Monitors are never paused.
     #[cold]
-    fn postpone(&mut self, entry: &CommandEntry, args: Args<'_>) -> Option<Next> {
+    pub(super) fn await_pause(&mut self, entry: &CommandEntry, args: Args<'_>) -> Option<Next> {
+        let pause = &self.server.node.pause;
+        if !pause.is_active() || self.session.is_monitor() || self.has_begun_pause() {
+            return None;
+        }
+        let changes = self.is_subject_to_pause(entry, args);
+        let left = self.session.ask_for_turn(pause, changes, steady_ms()).err()?;
+        Some(Next::Control(Control::Block(Some(left))))
+    }
+
+    /// Whether the running transaction has paused clients, and is being run again.
+    fn has_begun_pause(&self) -> bool {
+        self.session.running.fence.as_ref().is_some_and(|fence| fence.is_pause)
+    }
+
+    /// Whether a pause of writes applies to a command.
+    pub(super) fn is_subject_to_pause(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
         let runs_changes = || {
             let mut queue = self.session.multi().into_iter().flat_map(Multi::queue);
             queue.any(|(entry, argv)| self.may_change(entry, &argv))
         };
-        let changes =
-            self.may_change(entry, args) || (entry.is(Trait::RunsTransaction) && runs_changes());
-        let left =
-            self.session.ask_for_turn(&self.server.node.pause, changes, steady_ms()).err()?;
-        Some(Next::Control(Control::Block(Some(left))))
+        // The leader has already run the writes of an answered command.
+        (self.may_change(entry, args) || entry.is(Trait::RunsTransaction) && runs_changes())
+            && !self.has_begun_pause()
+            && self.session.running.answer.is_none()
+    }
+
+    /// Whether a closed connection has yet to write one of the command's keys.
+    #[cold]
+    pub(super) fn follows_orphan(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
+        let session = &*self.session;
+        // These commands have reached another server first.
+        if session.forward.is_remote || session.source.is_some() {
+            return false;
+        }
+        let mut keys = Footprint::default();
+        match session.multi() {
+            None => keys.add(entry, args),
+            Some(multi) if entry.is(Trait::RunsTransaction) => {
+                multi.queue().for_each(|(entry, argv)| keys.add(entry, &argv));
+            }
+            Some(_) => {}
+        }
+        self.server.clients().orphans.precede(session.client(), &keys)
+    }
+
+    #[cold]
+    fn await_orphans(&mut self, entry: &CommandEntry, args: Args<'_>) -> Option<Ran> {
+        if !self.follows_orphan(entry, args) || is_broken("later commands overtake an orphan") {
+            return None;
+        }
+        probe::mark("a command waited for an orphan");
+        self.session.end_turn();
+        // The orphan may be such a script, or be waiting for one.
+        let Some(script) = self.server.node.scripts.busy(self.server.config().busy_threshold())
+        else {
+            return Some(Ran::Stopped(Next::Control(POLL_AGAIN)));
+        };
+        let refused = self.fail_multi(Refusal::of(entry, script.busy()));
+        self.refuse(refused);
+        Some(Ran::Done)
     }
 
     /// Whether a command may change data or be replicated. A script may unless it is declared

@@ -104,6 +104,7 @@ impl Batch<'_> {
             && self.server.engine().follows()
             // The leader sends invalidations and events, and has the current users.
             && !session.client().tracking().is_on()
+            && !session.takes_pushes()
             && !config.events().has(Class::Missed)
             && session.forward.unverified.is_none()
             && !session.is_replaying()

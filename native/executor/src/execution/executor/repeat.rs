@@ -137,7 +137,7 @@ impl<'c> Batch<'c> {
             && self.leads
             && !self.full
             && !self.limits_writes
-            && !server.node.pause.is_active()
+            && !self.may_postpone()
             && !server.config().eviction().needs_eviction(&self.access)
     }
 

@@ -27,6 +27,7 @@ impl Batch<'_> {
                 return Some(Next::Control(Control::Block(left)));
             };
             self.server.node.blocked.remove(&waiter);
+            self.session.ready_keys = waiter.leave();
             self.session.take_blocked();
             self.unrepeatable += 1;
             let mark = self.reply.len();
@@ -80,6 +81,12 @@ impl Batch<'_> {
         self.unrepeatable += 1;
         let mark = self.reply.len();
         let (entry, args) = (waiter.command.entry, waiter.command.args());
+        // It then belongs to the write that has woken it, and a pause waits for it.
+        let has_priority = self.session.ready_keys.iter().filter(|it| it.renew()).count() > 0;
+        if !has_priority && let Some(next) = self.await_pause(entry, &args) {
+            return Some(next);
+        }
+        self.access.set_has_priority(has_priority);
         let ran = match self.server.permit(self.session, entry, &args, CallOrigin::Top) {
             Ok(()) => self.execute(entry, &args),
             // The user's rules have changed since the command blocked.
@@ -88,13 +95,17 @@ impl Batch<'_> {
                 Ran::Done
             }
         };
+        self.access.set_has_priority(false);
+        if waiter.silent {
+            self.reply.truncate(mark);
+        }
+        self.insert_earlier_mail(mark);
         if let Ran::Stopped(next) = ran {
             return Some(next);
         }
         self.session.resume(None);
-        if waiter.silent {
-            self.reply.truncate(mark);
-        }
+        let keys = std::mem::take(&mut self.session.ready_keys).into_iter();
+        self.serve(keys.map(|ready| ready.after(&waiter)).collect());
         match ran {
             Ran::Control(control) => Some(Next::Control(control)),
             _ => None,
@@ -125,6 +136,9 @@ impl Batch<'_> {
 
     /// Runs a command, or resumes the blocked one if there is one.
     pub(super) fn call_or_resume(&mut self, args: Args<'_>) -> Ran {
+        if self.session.client().is_killed() {
+            return Ran::Control(Control::Close);
+        }
         if self.session.blocked().is_none() && self.session.resuming().is_none() {
             return self.dispatch(args);
         }
@@ -154,6 +168,11 @@ impl Batch<'_> {
         } else {
             client.mailbox().release(self.server.commit());
         }
-        client.mailbox().take(&mut self.reply, limit)
+        let mut take = || client.mailbox().take(&mut self.reply, limit);
+        match self.session.blocked() {
+            // Messages that arrive after the command has been served follow its reply.
+            Some(waiter) => waiter.while_waiting(take).unwrap_or(false),
+            None => take(),
+        }
     }
 }

@@ -72,6 +72,7 @@ impl Batch<'_> {
                 && !is_solitary(entry, args)
                 && !is_per_node(session, entry)
                 && entry.accepts(args.len())
+                && !(server.clients().orphans.are_any() && self.follows_orphan(entry, args))
                 && (session.service != Service::Cluster
                     || check_slots(server, session, entry, args).is_ok())
                 && (account.is_unrestricted()

@@ -3,24 +3,24 @@
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use ferric_commands::table::{CommandEntry, Flag, Trait};
-use ferric_engine::{Change, Changed, ReadError};
-use ferric_resp::Encoder;
+use ferric_commands::slot::shard_of;
+use ferric_engine::{Changed, ReadError, Role};
+use ferric_resp::{Encoder, Protocol};
+use ferric_runtime::sim::probe;
 use ferric_values::Kind;
 
 use super::batch::Batch;
+use super::restart::is_data_command;
 use crate::base::clock::steady_ms;
 use crate::base::errors::OwnError;
 use crate::execution::nested::nested;
 use crate::execution::run::ExecutionEnv;
 use crate::node::context::{Fault, Invocation};
+use crate::node::server::Node;
 use crate::node::session::Session;
 use crate::state::acl::CallOrigin;
-use crate::state::blocked::{Waiter, WakeReason};
-use crate::state::tracking::{Sending, Written};
-
-/// Changed keys, with their databases.
-type Ready = VecDeque<(u16, Box<[u8]>)>;
+use crate::state::blocked::{Ready, Waiter, WakeReason};
+use crate::state::clients::Transport;
 
 /// The result of trying to serve one waiter.
 enum Served {
@@ -30,105 +30,91 @@ enum Served {
 }
 
 impl Batch<'_> {
-    /// Has a short write keep its locks until its events are sent, which orders those of each key.
-    #[cold]
-    pub(super) fn keep_for_events(&mut self, entry: &CommandEntry) {
-        // Other commands may go on to wait for a shard by other means than the batch's access.
-        let is_data_command =
-            entry.command.handler.is_some() || entry.has(Flag::Blocking) && !entry.is(Trait::Wraps);
-        if is_data_command && entry.has(Flag::Write) && !entry.command.keys.is_empty() {
-            self.access.keep_until_reported();
-        }
-    }
-
     #[cold]
     pub(super) fn unlock_unless_reporting(&mut self) {
-        if self.events.is_empty() && !self.access.has_changed() {
+        if self.events.is_empty() && !self.access.has_unreported() {
             self.access.keep_locked(false);
         }
     }
 
-    /// Publishes the changes made by `client`, if any, and serves the clients blocked on the
-    /// changed keys, in arrival order per key.
+    /// Publishes the command's changes, and serves the clients blocked on the changed keys.
     #[cold]
-    pub(super) fn propagate_changes(&mut self, client: Option<u64>) {
-        let mut ready = self.notify(client);
-        ready.extend(self.server.node.blocked.take_changed());
-        while let Some((db, key)) = ready.pop_front() {
-            self.serve_key(db, &key, &mut ready);
-        }
+    pub(super) fn propagate_changes(&mut self) {
+        let mut keys = VecDeque::new();
+        self.notify(self.session.id(), None, &mut keys);
+        self.session.running.frozen = None;
+        self.server.node.blocked.take_changed(|db, key| keys.push_back(self.ready(db, key)));
+        self.serve(keys);
     }
 
-    /// Sends keyspace events and invalidations. Then releases the command's locks, and returns the
-    /// changed keys that the observer asked for.
-    fn notify(&mut self, client: Option<u64>) -> Ready {
+    /// Sends the keyspace events and invalidations of this client's command, which still has its
+    /// locks. Adds the changed keys for which clients wait, except those that are being served.
+    fn notify(&mut self, client: u64, serving: Option<&Ready>, keys: &mut VecDeque<Ready>) {
         let changed = self.access.take_changed();
+        let Node { observer, blocked, .. } = &*self.server.node;
         // Sending takes global locks, and every command comes here while any client is blocked.
-        if !self.events.is_empty()
-            || !changed.is_empty()
-                && (self.server.config().events().are_any() || self.server.tracking().is_wanted())
-        {
-            self.send_messages(client, &changed);
+        if !self.events.is_empty() || !changed.is_empty() && observer.announces_writes() {
+            let hold = self.server.hold_until(self.access.depends_on());
+            self.has_held_messages |= hold.is_some();
+            observer.announce(&self.events, &changed, Some(client), hold);
         }
-        self.access.keep_locked(false);
-        changed.into_iter().map(|changed| (changed.space, changed.key)).collect()
-    }
-
-    fn send_messages(&mut self, client: Option<u64>, changed: &[Changed]) {
-        let limit = self.server.config().output_limits().pubsub();
-        let hold = self.server.hold_until(self.access.depends_on());
-        self.has_held_messages |= hold.is_some();
-        let sending = Sending { limit, now_ms: steady_ms(), hold };
-        self.events.send(changed, &mut |post| {
-            if client.is_some() || !self.server.groups().hides(post) {
-                self.server.pubsub().publish_after(post, hold, limit, || sending.now_ms);
+        for Changed { space, key, .. } in changed {
+            let mut served = serving.into_iter().chain(&self.session.ready_keys);
+            if !served.any(|it| it.db == space && it.key == key) && blocked.waits_for(space, &key) {
+                keys.push_back(self.ready(space, key));
             }
-        });
-        self.access.keep_locked(false);
-        let known = self.events.take_known();
-        let read = changed.iter().filter(|changed| changed.change != Change::Tended);
-        let written = read.map(|Changed { key, change, .. }| Written {
-            key,
-            by: client.filter(|_| !matches!(change, Change::Expired | Change::Emptied)),
-            known: known.contains(key),
-        });
-        let written: Vec<_> = written.collect();
-        self.server.tracking().invalidate(&written, sending);
-        if self.events.take_rearranged() {
-            self.server.tracking().invalidate_all(sending);
         }
     }
 
-    fn serve_key(&mut self, db: u16, name: &[u8], ready: &mut Ready) {
-        let (server, mut last) = (self.server, None);
-        while let Some(waiter) = server.node.blocked.next(db, name, last) {
-            last = Some(waiter.ticket);
-            if waiter.client.is_abandoned() || !waiter.claim() {
-                continue;
-            }
-            loop {
-                match self.try_waiter(&waiter, name) {
-                    Served::Ended(ending) => {
-                        ready.extend(self.notify(Some(waiter.client.id)));
-                        server.node.blocked.remove(&waiter);
-                        waiter.finish(ending);
-                        break;
-                    }
-                    Served::StillBlocked if waiter.release() => break,
-                    Served::StillBlocked => {}
+    fn ready(&self, db: u16, key: Box<[u8]>) -> Ready {
+        let shard = shard_of(&key, self.server.shards());
+        let promise = self.access.promise(&self.access.key(db, shard, &key));
+        Ready { db, key, after: None, promise, destination: None }
+    }
+
+    /// Serves the clients blocked on these keys, in arrival order per key. Their commands reuse the
+    /// locks of the last one if they can. Those are released at the end.
+    pub(super) fn serve(&mut self, mut keys: VecDeque<Ready>) {
+        while let Some(ready) = keys.pop_front() {
+            self.access.start(Role::Writer);
+            self.access.set_has_priority(true);
+            self.serve_key(ready, &mut keys);
+            self.access.set_has_priority(false);
+        }
+        self.access.end_report();
+    }
+
+    fn serve_key(&mut self, ready: Ready, keys: &mut VecDeque<Ready>) {
+        let blocked = &self.server.node.blocked;
+        let mut next = Some(ready);
+        while let Some((waiter, ready)) = next.and_then(|ready| blocked.claim_next(ready)) {
+            let served = self.try_waiter(&waiter, &ready.key);
+            self.notify(waiter.client.id, Some(&ready), keys);
+            match served {
+                Served::Ended(WakeReason::Again) => {
+                    probe::mark("a key was handed to its waiter");
+                    let destination =
+                        waiter.destination().map(|it| self.ready(ready.db, it).promise);
+                    next = waiter.hand_over(Ready { destination, ..ready });
+                    continue;
                 }
+                Served::Ended(ending) => {
+                    blocked.remove(&waiter);
+                    keys.extend(waiter.finish(ending));
+                }
+                Served::StillBlocked => keys.extend(waiter.release()),
             }
             // An empty list or sorted set is deleted, which ends the loop. A stream serves all its
             // waiters.
-            if matches!(self.kind_of(db, name), Ok(None)) && waiter.kind != Kind::Stream {
-                break;
-            }
+            next = Some(ready.after(&waiter)).filter(|it| {
+                waiter.kind == Kind::Stream || !matches!(self.kind_of(it.db, &it.key), Ok(None))
+            });
         }
     }
 
     /// The kind of a key's value.
     fn kind_of(&mut self, db: u16, name: &[u8]) -> Result<Option<Kind>, ReadError> {
-        let shard = ferric_commands::slot::shard_of(name, self.server.shards());
+        let shard = shard_of(name, self.server.shards());
         let key = self.access.key(db, shard, name);
         let value_info = self.access.value_info(&key)?;
         Ok(value_info.and_then(|value_info| Kind::of(value_info.meta.kind)))
@@ -139,6 +125,14 @@ impl Batch<'_> {
             Ok(kind) if kind == Some(waiter.kind) || waiter.waits_on_group() => {}
             Ok(_) => return Served::StillBlocked,
             Err(_) => return Served::Ended(WakeReason::Again),
+        }
+        let client = &waiter.client;
+        if client.mailbox().bytes() > 0
+            && waiter.protocol == Protocol::Resp3
+            && client.peer.transport != Transport::Embedded
+        {
+            // Only its own call can put those messages ahead of the reply.
+            return Served::Ended(WakeReason::Again);
         }
         // As for any command, a panic leaves consistent state.
         let run = catch_unwind(AssertUnwindSafe(|| self.run_waiter(waiter, name)));
@@ -177,9 +171,10 @@ impl Batch<'_> {
             return Ok(reply.into_inner());
         }
         let noted = self.events.len();
-        if !self.long && self.server.config().events().are_any() {
-            self.keep_for_events(entry);
+        if !is_data_command(entry) {
+            self.access.keep_locked(false);
         }
+        self.access.catch_up();
         let env = ExecutionEnv {
             access: &mut self.access,
             reply: &mut reply,
@@ -192,7 +187,6 @@ impl Batch<'_> {
         };
         let mut invocation = Invocation { server: self.server, session: &mut session, entry };
         if let Err(fault) = nested(&mut env.of(&mut invocation), entry, &args) {
-            self.access.keep_locked(false);
             self.events.truncate(noted);
             return Err(fault);
         }

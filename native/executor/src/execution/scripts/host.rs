@@ -11,7 +11,7 @@ use ferric_values::pattern::is_option;
 
 use crate::base::errors::OwnError;
 use crate::execution::nested::nested;
-use crate::node::context::{Args, Context, Fault, Invocation};
+use crate::node::context::{Args, Context, Fault, Invocation, Rerun};
 use crate::node::min_replicas;
 use crate::node::seams::{Admission, WriteRequest};
 use crate::state::acl::CallOrigin;
@@ -146,6 +146,10 @@ impl Host for Commands<'_, '_, '_> {
             return Err(Refused::Stop);
         }
         let admitted = self.admit(args).and_then(|it| self.check_slot(it, args).map(|()| it));
+        if admitted.is_err() && self.ctx.caller.session.has_outdated_rights() {
+            self.fault = Some(Fault::Rerun(Rerun::Paused));
+            return Err(Refused::Stop);
+        }
         let entry = admitted.map_err(|text| {
             self.ctx.caller.server.stats().error(&text);
             Refused::Error(text)

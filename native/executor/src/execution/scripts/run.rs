@@ -8,7 +8,7 @@ use ferric_lua::{End, Failure, Run, Stop};
 use ferric_runtime::time;
 
 use super::host::Commands;
-use crate::execution::{cold, memory, nested};
+use crate::execution::{memory, order};
 use crate::node::context::{Context, Fault, Outcome, Rerun};
 use crate::state::refusal;
 use crate::state::scripts::limits::{LONG_LIMITS, SCHEDULER_LIMITS, client_thread_limits};
@@ -109,6 +109,8 @@ impl Locking {
             && call.keys.len() <= MAX_HELD_KEYS
             // A follower applies frames by whole shards, so held keys would delay it for longer.
             && !ctx.caller.server.engine().follows()
+            // Its reply has to follow the messages about all that it reads.
+            && !ctx.caller.session.takes_pushes()
         {
             return Locking::Keys;
         }
@@ -127,12 +129,12 @@ impl Locking {
 
 /// Runs the script to its end and commits its writes. Returns the script's outcome.
 fn finish(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault> {
-    cold::limit_restarts(ctx)?;
+    order::opened(ctx)?;
     let outcome = run_once(ctx, call)?;
     if ctx.access.needs_more_shards() {
         return Err(Fault::Rerun(Rerun::Contended));
     }
-    nested::commit(ctx)?;
+    order::commit(ctx)?;
     Ok(outcome)
 }
 

@@ -174,6 +174,7 @@ fn change_stored<T>(
     stored: &Stored,
     edit: impl FnOnce(&mut Catalog) -> Result<T, Fault>,
 ) -> Result<T, Fault> {
+    crate::node::fence::request(ctx)?;
     let server = ctx.caller.server;
     let before = match stored {
         Stored::Installed(catalog) => Arc::clone(catalog),

@@ -13,7 +13,7 @@
 //! declined it or it changes nothing, so a write runs at most once. With several groups, a round can
 //! be [scattered](scatter) over their leaders. Under load, a link has several [lanes].
 
-mod calls;
+pub(crate) mod calls;
 pub mod drain;
 mod introduction;
 pub mod lanes;

@@ -3,13 +3,13 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use ferric_commands::table::{Flag, Merge, Spread, Trait, keys_of};
+use ferric_commands::table::{Merge, Spread, Trait};
 use ferric_resp::{Encoder, Limits};
 
 use super::drain::Permit;
 use super::listeners::end_moved_subscriptions;
 use super::round::{
-    Answer, Phase, Purpose, Question, Round, Wait, deadline_after, encode, with_first,
+    Answer, Phase, Purpose, Question, Round, Wait, deadline_after, each_reply, encode, with_first,
 };
 use super::slot::Update;
 use crate::base::clock::{steady_ms, wall_clock_us};
@@ -62,6 +62,7 @@ impl Server {
             let mut command = Vec::new();
             encode(&mut command, &waiter.command.args());
             session.resume(None);
+            self.node.blocked.pass_on(std::mem::take(&mut session.ready_keys));
             session.return_to_input(command, waiter.silent, Wait::of(&waiter));
         }
         if session.forward.round.scatter.is_some() {
@@ -77,21 +78,29 @@ impl Server {
         };
         let Update { stage, replies, left, is_streaming, took_ns, timeout_ms, since_us, extra } =
             update;
-        if !replies.is_empty() && session.forward.round.blocked.take().is_some() {
-            invalidate_awaited_keys(self, session);
-        }
         if takes_mail && !session.holds_mail() {
             take_mail(session, out);
         }
         if !replies.is_empty() {
             session.client().relayed_bytes.store(0, Relaxed);
             note_answered(self, session, left, Duration::from_nanos(took_ns), replies.len());
+            let client = session.client();
+            let interleaves = client.tracking().is_on()
+                && takes_mail
+                && !client.is_streaming()
+                && is_streaming != Some(true)
+                && client.tracking().round.are_any();
             let round = &mut session.forward.round;
+            round.blocked = None;
             match round.purpose {
                 Purpose::Commands if round.is_silent => {}
+                Purpose::Commands if interleaves => interleave(self, session, &replies, out),
                 Purpose::Commands if out.is_empty() && replies.len() > KEPT_BYTES => *out = replies,
                 Purpose::Commands => out.extend_from_slice(&replies),
                 _ => round.kept.extend_from_slice(&replies),
+            }
+            if session.forward.round.purpose == Purpose::Commands {
+                repeat_invalidations(self, session, session.forward.round.answered);
             }
         }
         if let Some(is_streaming) = is_streaming
@@ -108,7 +117,7 @@ impl Server {
             Some(stage @ (Stage::Done | Stage::Declined | Stage::Closed | Stage::Lost)) => {
                 let unblock = unblock.or(session.forward.unblock);
                 session.forward.unblock = unblock.filter(|_| stage != Stage::Done);
-                return end_round(session, stage, extra, out);
+                return end_round(self, session, stage, extra, out);
             }
             stage => continue_round(session, stage, extra),
         };
@@ -158,7 +167,7 @@ fn resume_scattered(
         out.truncate(start);
     }
     match stage {
-        Some(stage) => end_round(session, stage, Vec::new(), out),
+        Some(stage) => end_round(server, session, stage, Vec::new(), out),
         None => {
             round.scatter = Some(scatter);
             continue_round(session, None, Vec::new())
@@ -166,18 +175,31 @@ fn resume_scattered(
     }
 }
 
-/// The change that wakes a blocked read ends its client's registration before the reply, and
-/// further changes may have followed unnoticed. So the reply is followed by an invalidation.
-fn invalidate_awaited_keys(server: &Server, session: &Session) {
-    let round = &session.forward.round;
-    let [(entry, _)] = round.commands[..] else { return };
-    if round.is_tracked && entry.has(Flag::Readonly) {
-        let (client, sending) = (session.client(), Sending::now(server.config()));
-        with_first(&round.bytes, |args| {
-            for key in keys_of(entry, args).unwrap_or_default() {
-                server.tracking().invalidate_again(client, args[key.position], sending);
-            }
-        });
+/// Queues the [repeated invalidations](crate::state::tracking::round) for the round's commands
+/// before `end`.
+fn repeat_invalidations(server: &Server, session: &mut Session, end: usize) {
+    let first = std::mem::replace(&mut session.forward.round.repeated, end);
+    let (round, client) = (&session.forward.round, session.client());
+    let invalidations = &client.tracking().round;
+    if client.tracking().is_on() && invalidations.are_any() {
+        let sending = Sending::now(server.config());
+        for command in first..end {
+            let entry = round.commands[command].0;
+            with_first(round.bytes_of(command), |it| {
+                invalidations.repeat(client, (entry, it), sending)
+            });
+        }
+    }
+}
+
+/// Appends whole replies to the round's next commands, each followed by its invalidations.
+#[cold]
+fn interleave(server: &Server, session: &mut Session, replies: &[u8], out: &mut Vec<u8>) {
+    for reply in each_reply(replies) {
+        out.extend_from_slice(reply);
+        let round = &session.forward.round;
+        repeat_invalidations(server, session, round.answered.min(round.repeated + 1));
+        take_mail(session, out);
     }
 }
 
@@ -283,7 +305,21 @@ fn continue_round(session: &mut Session, stage: Option<Stage>, extra: Vec<u8>) -
     })
 }
 
-fn end_round(session: &mut Session, stage: Stage, extra: Vec<u8>, out: &mut Vec<u8>) -> Resumed {
+fn end_round(
+    server: &Server,
+    session: &mut Session,
+    stage: Stage,
+    extra: Vec<u8>,
+    out: &mut Vec<u8>,
+) -> Resumed {
+    if session.client().tracking().is_on() {
+        let round = &session.forward.round;
+        // Commands that are sent again register again, unless other groups have answered some.
+        if stage == Stage::Done || !round.places.is_empty() {
+            repeat_invalidations(server, session, round.commands.len());
+        }
+        session.client().tracking().round.end(session.client(), Sending::now(server.config()));
+    }
     let mut round = std::mem::take(&mut session.forward.round);
     session.client().set_blocked(false);
     session.client().relayed_bytes.store(0, Relaxed);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use ferric_commands::Args;
-use ferric_commands::table::CommandEntry;
+use ferric_commands::table::{CommandEntry, Flag};
 pub(crate) use ferric_resp::scan::each_reply;
 use ferric_resp::{Decoder, Encoder, Limits, Protocol};
 use ferric_sharding::GroupId;
@@ -19,7 +19,9 @@ use crate::base::clock::steady_ms;
 use crate::node::groups::place::Place;
 use crate::node::session::{ReplyMode, Session};
 use crate::state::blocked::Waiter;
+use crate::state::clients::orphans::Footprint;
 use crate::state::forward::wire::RemoteWatch;
+use crate::state::transactions::Multi;
 
 /// No further command joins a round of this many bytes.
 pub const MAX_ROUND_BYTES: usize = 256 << 10;
@@ -93,8 +95,8 @@ pub(super) struct Round {
     pub is_silent: bool,
     /// CLIENT CACHING was called for the first command.
     pub is_chosen: bool,
-    /// The client's tracking was on for the first command, and wanted its keys.
-    pub is_tracked: bool,
+    /// For how many of the commands [invalidations](crate::state::tracking::round) are repeated.
+    pub repeated: usize,
     /// Set once the leader reports that the command waits. If it waits for a key, holds the command
     /// to send again.
     pub blocked: Option<Vec<u8>>,
@@ -120,6 +122,11 @@ impl Round {
     pub(super) fn bytes_of(&self, command: usize) -> &[u8] {
         let start = command.checked_sub(1).map_or(0, |before| self.commands[before].1);
         &self.bytes[start..self.commands[command].1]
+    }
+
+    /// Whether it has a command such as FLUSHALL.
+    pub(super) fn may_rearrange(&self) -> bool {
+        self.commands.iter().any(|(it, _)| it.has(Flag::Write) && it.command.keys.is_empty())
     }
 
     /// Whether an unanswered command may have had an effect.
@@ -248,6 +255,18 @@ impl Forward {
 }
 
 impl Session {
+    /// The keys of the writes that have arrived and have not finished. `None` before a login.
+    pub fn footprint(&self) -> Option<Footprint> {
+        let mut keys = self.is_authenticated().then(Footprint::default)?;
+        for (entry, args) in self.multi().into_iter().flat_map(Multi::queue) {
+            keys.add_write(entry, &args);
+        }
+        keys.add_input(&self.forward.round.bytes);
+        keys.add_input(&self.forward.again);
+        keys.add_input(self.input.decoder.pending());
+        Some(keys)
+    }
+
     /// Whether its commands have been sent to other nodes, and are not all answered.
     pub fn awaits_round(&self) -> bool {
         self.forward.round.phase == Phase::Sent
@@ -257,25 +276,27 @@ impl Session {
     pub fn begin_round(&mut self, purpose: Purpose, entry: &CommandEntry) {
         self.forward.tracks_scripts = false;
         let tracking = self.client().tracking();
-        let (is_chosen, is_tracked) = (tracking.is_chosen(), tracking.registers());
+        if tracking.is_on() && tracking.redirect() == 0 && self.protocol() == Protocol::Resp3 {
+            tracking.round.begin();
+        }
+        let is_chosen = tracking.is_chosen();
         let round = &mut self.forward.round;
         round.phase = if purpose == Purpose::Commands { Phase::Open } else { Phase::Full };
         (round.purpose, round.index, round.is_chosen) = (purpose, entry.index, is_chosen);
-        (round.is_tracked, round.is_silent) = (is_tracked, self.reply_mode != ReplyMode::On);
+        round.is_silent = self.reply_mode != ReplyMode::On;
         round.wait =
             Wait { deadline_ms: self.running.deadline_ms, since_us: self.running.since_us };
     }
 
     /// Whether messages must wait for a reply that has yet to be written: the rest of a streamed
-    /// one, the confirmation of a subscription, or a value that an invalidation refers to.
+    /// one, the confirmation of a subscription, or that of a transaction which the leader has run.
     pub(crate) fn holds_mail(&self) -> bool {
         let round = &self.forward.round;
         let is_pending =
             round.phase != Phase::Idle && round.blocked.as_ref().is_none_or(Vec::is_empty);
         self.running.answer.is_some()
             || self.client().is_streaming()
-            || is_pending
-                && (round.purpose == Purpose::Confirmation || self.client().tracking().is_on())
+            || is_pending && round.purpose == Purpose::Confirmation
     }
 
     /// Requeues commands that did not run.

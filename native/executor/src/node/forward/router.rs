@@ -94,7 +94,7 @@ pub struct Router {
     /// With several groups: the links to their leaders, and to this node itself.
     pub(super) foreign: ArcSwap<Targets>,
     pub(super) own_link: ArcSwapOption<Link>,
-    pub(super) calls: Calls,
+    pub(crate) calls: Calls,
     pub(super) state: Mutex<State>,
 }
 
@@ -243,6 +243,18 @@ impl Router {
 
     fn links(&self) -> Vec<Arc<Link>> {
         self.state.lock().peers.iter().map(|peer| Arc::clone(&peer.link)).collect()
+    }
+
+    /// The rounds in flight that may write: each one's client, slot and number.
+    pub(crate) fn writing_rounds(&self) -> Vec<(u64, Arc<Slot>, u64)> {
+        let mut rounds = Vec::new();
+        for lane in self.links().iter().flat_map(|link| link.lanes.iter()) {
+            for (client, slot) in lane.streams.lock().iter() {
+                rounds
+                    .extend(slot.writing_round().map(|number| (*client, Arc::clone(slot), number)));
+            }
+        }
+        rounds
     }
 
     /// CLIENT UNBLOCK for a client that waits on another node.

@@ -1,8 +1,11 @@
 //! Passes replies from a link's thread to one client.
 
+use std::sync::Arc;
+
 use ferric_runtime::sync::Mutex;
 
 use crate::base::job::Waker;
+use crate::state::clients::orphans::Orphan;
 use crate::state::forward::wire::Stage;
 
 /// The data received since the client last polled.
@@ -32,12 +35,25 @@ struct State {
     is_blocked: bool,
     /// CLIENT UNBLOCK has been called for that wait, with or without ERROR.
     unblock: Option<bool>,
+    /// How many rounds with writes have been sent, and whether the last one has yet to end.
+    writing_rounds: u64,
+    is_writing: bool,
+    /// The leader has suspended that round.
+    is_waiting: bool,
+    /// The client has gone during that round, whose keys stay its own until the round ends.
+    is_closing: bool,
+    orphan: Option<Arc<Orphan>>,
 }
 
 impl Slot {
     /// Adds to the pending update, and wakes the client.
     pub fn put(&self, stage: Stage, add: impl FnOnce(&mut Update)) {
         let mut state = self.0.lock();
+        state.is_waiting = matches!(stage, Stage::Paused | Stage::Blocked);
+        if !state.is_waiting && stage != Stage::Partial {
+            state.is_writing = false;
+            state.orphan = None;
+        }
         let has_ended =
             matches!(state.update.stage, Some(Stage::Done | Stage::Declined | Stage::Closed));
         if stage == Stage::Lost && has_ended {
@@ -51,6 +67,36 @@ impl Slot {
         if let Some(wake) = waker {
             wake();
         }
+    }
+
+    /// Call before sending a round that may write.
+    pub(super) fn begin_writing(&self) {
+        let mut state = self.0.lock();
+        state.writing_rounds += 1;
+        state.is_writing = true;
+    }
+
+    /// The number of that round, until it has ended.
+    pub(crate) fn writing_round(&self) -> Option<u64> {
+        let state = self.0.lock();
+        state.is_writing.then_some(state.writing_rounds)
+    }
+
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.0.lock().is_waiting
+    }
+
+    /// Notes that the client has gone. True if the slot has to stay until its round has ended.
+    pub(super) fn close(&self, orphan: Option<Arc<Orphan>>) -> bool {
+        let mut state = self.0.lock();
+        state.is_closing = state.is_writing;
+        state.orphan = orphan.filter(|_| state.is_writing);
+        state.is_closing
+    }
+
+    /// Whether the slot has outlived its client.
+    pub fn is_closing(&self) -> bool {
+        self.0.lock().is_closing
     }
 
     /// Wakes a client that waits for a leader.

@@ -13,7 +13,7 @@ use super::slot::Slot;
 use crate::node::server::Server;
 use crate::node::session::Session;
 use crate::state::acl::Account;
-use crate::state::clients::Transport;
+use crate::state::clients::{Client, Transport};
 use crate::state::forward::wire::{Added, Message, RemoteWatch, Stage};
 
 /// The settings last sent to the leader's session.
@@ -25,6 +25,7 @@ struct Mirrored {
 /// The client's session on another node.
 pub(super) struct Stream {
     pub id: u64,
+    client: Arc<Client>,
     pub link: Arc<Link>,
     pub lane: Arc<Lane>,
     pub slot: Arc<Slot>,
@@ -39,8 +40,14 @@ impl Drop for Stream {
             // Otherwise a later push on another lane could still be popped for this client.
             self.link.unblock(self.id, false);
         }
-        self.lane.streams.lock().remove(&self.id);
-        self.lane.outbox.send(Message::Close { stream: self.id });
+        self.lane.outbox.push(Message::Close { stream: self.id });
+        if self.client.is_killed() && self.slot.close(self.client.orphan.lock().upgrade()) {
+            // A leader of any release answers this with `Closed`, once it has dropped the round.
+            self.lane.outbox.push(Message::empty_round(self.id));
+        } else {
+            self.lane.streams.lock().remove(&self.id);
+        }
+        self.lane.outbox.wake();
     }
 }
 
@@ -180,8 +187,16 @@ impl Session {
             None => link.lanes.choose(self.forward.event_loop, id),
         };
         let lane = Arc::clone(lane.unwrap_or(link.lanes.trunk()));
-        let stream =
-            Stream { id, link, lane, slot: Arc::default(), may_move: false, mirrored: None };
+        let client = Arc::clone(self.client());
+        let stream = Stream {
+            id,
+            client,
+            link,
+            lane,
+            slot: Arc::default(),
+            may_move: false,
+            mirrored: None,
+        };
         self.forward.enter_lane(&stream);
         stream
     }
@@ -190,6 +205,9 @@ impl Session {
     /// `takes_streams` means that the client takes a reply in parts.
     pub(crate) fn send_round(&mut self, server: &Server, wakes: bool, takes_streams: bool) {
         self.client().begin_forwarding();
+        if self.client().tracking().is_on() && self.forward.round.may_rearrange() {
+            self.client().tracking().round.note_rearranging();
+        }
         self.forward.round.phase = Phase::Sent;
         if !self.forward.round.places.is_empty() {
             let mut scatter = Box::new(Scatter::new(server, &self.forward.round));
@@ -215,6 +233,9 @@ impl Session {
         let round = &self.forward.round;
         let chosen = stream.link.lanes.choose(self.forward.event_loop, stream.id);
         stream.may_move = chosen.is_some_and(|lane| !Arc::ptr_eq(lane, &stream.lane));
+        if round.is_in_doubt() {
+            stream.slot.begin_writing();
+        }
         let is_sent = stream.lane.outbox.push(Message::Run {
             stream: stream.id,
             is_transaction: round.purpose == Purpose::Question(Question::Transaction),

@@ -3,13 +3,36 @@
 use std::sync::Arc;
 
 use ferric_commands::table::CommandEntry;
+use ferric_engine::Lsn;
+use ferric_resp::Protocol;
 
 use super::Session;
+use crate::state::clients::Transport;
 use crate::state::pubsub::{MailCallback, PubSub, Subscriptions, Topic};
 use crate::state::statistics::monitors::MonitorGuard;
 use crate::state::tracking::{Tracking, TrackingGuard};
 
+/// Messages that precede the reply of the running command.
+#[derive(Default)]
+pub(crate) struct EarlierMail {
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) depends_on: Lsn,
+}
+
 impl Session {
+    /// Whether the client gets messages among the replies to its data commands.
+    #[inline]
+    pub(crate) fn takes_pushes(&self) -> bool {
+        self.protocol == Protocol::Resp3
+            && (self.tracking.is_some() || self.is_subscriber())
+            && self.client.peer.transport != Transport::Embedded
+    }
+
+    /// Whether the open transaction has subscribed or unsubscribed.
+    pub(crate) fn is_changing_subscriptions(&self) -> bool {
+        self.subscriptions.as_ref().is_some_and(|all| all.is_changing())
+    }
+
     /// Sets the callback for the client's mailbox events. Only the first call has an effect.
     pub fn on_mail(&self, notice: MailCallback) {
         self.client.mailbox().set_callback(notice);

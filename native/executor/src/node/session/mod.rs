@@ -23,7 +23,8 @@ use crate::node::forward::round::Forward;
 use crate::node::seams::OutputSource;
 use crate::state::acl::Acl;
 use crate::state::acl::account::Account;
-use crate::state::blocked::{Blocked, Waiter};
+use crate::state::blocked::{Blocked, Ready, Waiter};
+use crate::state::clients::orphans::Orphan;
 use crate::state::clients::{Client, Clients, Identity, Peer, Transport};
 use crate::state::export::ExportState;
 use crate::state::pubsub::Subscriptions;
@@ -97,6 +98,11 @@ pub struct Session {
     blocked: Option<Arc<Waiter>>,
     /// The wait whose command has to be run again, with its queue position and deadline.
     resumed: Option<Arc<Waiter>>,
+    /// The keys that are kept for that command.
+    pub(crate) ready_keys: Vec<Ready>,
+    pub(crate) earlier_mail: Option<Box<messages::EarlierMail>>,
+    /// The revision of the user's rules under which the running command was admitted.
+    pub(crate) rights: u64,
     /// In a session that runs a command on behalf of a blocked client: the key that changed.
     changed_key: Option<Box<[u8]>>,
     /// The client replays a log; see `commands/replay`.
@@ -170,6 +176,9 @@ impl Session {
             tracking: None,
             blocked: None,
             resumed: None,
+            ready_keys: Vec::new(),
+            earlier_mail: None,
+            rights: 0,
             changed_key: None,
             replay: None,
             source: None,
@@ -263,8 +272,21 @@ impl Session {
     pub fn log_in(&mut self, account: Arc<Account>) {
         self.client.account.store(Arc::clone(&account));
         self.account = account;
+        self.note_rights();
         self.set_replay(None);
         self.authenticated = true;
+    }
+
+    /// Call before admitting commands.
+    #[inline]
+    pub(crate) fn note_rights(&mut self) {
+        self.rights = self.account.revision();
+    }
+
+    /// Whether another client has changed the user's rules since the running command was admitted.
+    /// A transaction that is refused something must then start again, instead of running in part.
+    pub fn has_outdated_rights(&self) -> bool {
+        self.account.revision() != self.rights && self.running.fence.is_none()
     }
 
     /// For a session that represents a client of another node.
@@ -405,9 +427,18 @@ impl Drop for Session {
         if self.acts_for_waiter() {
             return;
         }
+        self.client.kill();
+        if self.is_in_doubt() && self.client.orphan.lock().strong_count() == 0 {
+            let keys = self.footprint().unwrap_or_default();
+            // The round's streams keep it until their leaders have answered.
+            let _orphan = Orphan::new(&self.registry, &self.client, &keys);
+            self.forward = Forward::default();
+        }
         if let Some(waiter) = &self.blocked {
             self.waiters.remove(waiter);
+            self.waiters.pass_on(waiter.leave());
         }
+        self.waiters.pass_on(std::mem::take(&mut self.ready_keys));
         self.registry.remove(self.client.id);
     }
 }

@@ -11,6 +11,7 @@ use crate::base::control::Control;
 use crate::base::job::{Job, Waker};
 use crate::base::progress::Next;
 use crate::base::seeds::Seeds;
+use crate::node::fence::Fence;
 use crate::node::forward::round::Answer;
 use crate::node::groups::place::SlotRule;
 use crate::node::once;
@@ -18,6 +19,7 @@ use crate::state::clients::pause::Turn;
 use crate::state::export::queue::Transfer;
 use crate::state::feed::Fetch;
 use crate::state::migrate::Migration;
+use crate::state::pubsub::order::Frozen;
 
 /// An attempt to write that takes this long is slow. The engine waits a second for the next one.
 const SLOW_ATTEMPT: Duration = Duration::from_millis(250);
@@ -60,6 +62,12 @@ pub struct Running {
     slept: Duration,
     /// The command's queue position during CLIENT PAUSE.
     pub(super) turn: Option<Turn>,
+    /// Set by a command that pauses, disconnects or restricts clients.
+    pub(crate) fence: Option<Box<Fence>>,
+    /// Set from when a transaction relies on its messages' receivers until it has sent them.
+    pub(crate) frozen: Option<Frozen>,
+    /// How often it has been run again because those receivers had changed.
+    pub(crate) recounts: u8,
     /// The leader's answer, if the command has queried it.
     pub answer: Option<Box<Answer>>,
     /// Set on a cluster's leader for a command that may run a script.
@@ -103,6 +111,7 @@ impl Session {
 
     /// Records that the running command has stopped and will be run again.
     pub(crate) fn note_stop(&mut self, next: &Next, engine: &Engine) {
+        self.running.frozen = None;
         self.running.stopped.get_or_insert_with(time::now);
         if matches!(next, Next::Long | Next::Cold) {
             self.begin_attempt();

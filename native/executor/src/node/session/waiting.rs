@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use ferric_commands::fault::Rerun;
 use ferric_commands::table::CommandEntry;
 use ferric_commands::{Args, BlockRequest, Fault};
 
@@ -44,7 +45,8 @@ impl Session {
     /// Which of a command's keys to try: all of them, except that, as in Redis, a blocked client
     /// tries only the key that changed.
     pub(crate) fn to_try(&self, names: Args<'_>) -> Range<usize> {
-        let Some(changed) = &self.changed_key else { return 0..names.len() };
+        let changed = self.changed_key.as_ref().or(self.ready_keys.first().map(|it| &it.key));
+        let Some(changed) = changed else { return 0..names.len() };
         let at = names.iter().position(|name| **name == **changed).unwrap_or(0);
         at..names.len().min(at + 1)
     }
@@ -53,6 +55,11 @@ impl Session {
     pub fn wait(&mut self, entry: &'static CommandEntry, mut request: BlockRequest<'_>) -> Fault {
         if self.acts_for_waiter() {
             return Fault::Blocked(request.expires_in_ms);
+        }
+        if let Some(waiter) = self.resumed.as_ref().filter(|_| !self.ready_keys.is_empty()) {
+            // It has tried only this key, and has to wait for all of them again.
+            self.waiters.pass_on(vec![self.ready_keys.remove(0).after(waiter)]);
+            return Fault::Rerun(Rerun::Paused);
         }
         if let Some(end) = self.running.deadline_ms {
             request.timeout_ms = end.saturating_sub(steady_ms()).max(1);

@@ -4,6 +4,7 @@ use crate::node::catalog::changes as catalog;
 use crate::node::catalog::has_catalog;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::disconnect::{disconnect, is, revoked_subscribers};
+use crate::node::fence;
 use crate::state::acl::{DEFAULT, is_word};
 
 pub(crate) const HANDLERS: Handlers =
@@ -29,6 +30,7 @@ fn setuser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if !ctx.long && rules.iter().any(has_password) && ctx.caller.server.acl().has_slow_passwords() {
         return Err(Fault::Rerun(Rerun::Long));
     }
+    fence::request(ctx)?;
     let _changing = ctx.caller.server.node.catalog.begin_local_change()?;
     let server = ctx.caller.server;
     let account =
@@ -53,6 +55,7 @@ fn deluser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         ctx.reply.integer(gone as i64);
         return Ok(());
     }
+    fence::request(ctx)?;
     let _changing = ctx.caller.server.node.catalog.begin_local_change()?;
     catalog::warn_of_local_change(ctx.caller.server, "ACL DELUSER");
     let gone = names.iter().filter_map(|name| ctx.caller.server.acl().remove(name)).count();
@@ -73,6 +76,7 @@ fn load(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     if has_catalog(server) {
         catalog::load_users(ctx, refusal)?;
     } else {
+        fence::request(ctx)?;
         let _changing = server.node.catalog.begin_local_change()?;
         if server.is_clustered() {
             let users = server.acl().users_in_file().map_err(refusal)?;

@@ -46,6 +46,7 @@ fn swapdb(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         ));
     }
     if first != second {
+        ctx.access.keep_until_reported();
         ctx.access.swap(first, second)?;
         ctx.events.note_rearranged();
     }
@@ -77,7 +78,7 @@ fn flush(ctx: &mut Context<'_, '_>, args: Args<'_>, databases: &[u16]) -> Outcom
 
 fn dbsize(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let keys = match ctx.caller.owned_keys() {
-        None => ctx.access.try_len(ctx.db)?,
+        None => ctx.access.exact_len(ctx.db)?,
         Some(is_owned) => count_owned(ctx, &is_owned)?,
     };
     ctx.reply.integer(i64::try_from(keys).unwrap_or(i64::MAX));

@@ -3,10 +3,12 @@
 use super::filter::{Filter, Purpose};
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::node::disconnect::disconnect;
+use crate::node::fence;
 
 pub(crate) const HANDLERS: Handlers = &[("client|kill", kill)];
 
 fn kill(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    fence::request(ctx)?;
     if let [address] = args[2..] {
         if disconnect(ctx, |client| client.address().as_bytes() == address) == 0 {
             return Err(Fault::error("ERR No such client"));

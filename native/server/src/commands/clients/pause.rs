@@ -5,6 +5,7 @@ use ferric_values::pattern::is_option;
 
 use crate::base::clock::steady_ms;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
+use crate::node::fence;
 use crate::state::clients::pause::Scope;
 
 pub(crate) const HANDLERS: Handlers = &[("client|pause", pause), ("client|unpause", unpause)];
@@ -21,6 +22,7 @@ fn pause(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let millis =
         parse_i64(args[2]).ok_or(Fault::error("ERR timeout is not an integer or out of range"))?;
     let millis = u64::try_from(millis).map_err(|_| Fault::error("ERR timeout is negative"))?;
+    fence::request(ctx)?.is_pause = true;
     let server = ctx.caller.server;
     server.node.pause.begin(scope, steady_ms().saturating_add(millis));
     server.node.pause.hold_expiry(server.engine());

@@ -204,6 +204,7 @@ fn delete_arrived(ctx: &mut Context<'_, '_>, migration: &Migration) -> Result<bo
     let now_ms = ctx.now_ms();
     let watched: Vec<Key<'_>> = migration.watch.keys().map(|(_, name)| ctx.key(name)).collect();
     let arrived: Vec<Key<'_>> = migration.arrived().map(|name| ctx.key(name)).collect();
+    ctx.access.set_role(ferric_engine::Role::Writer);
     let mut locked = ctx.access.acquire_all(&watched)?;
     if migration.watch.is_broken(now_ms) {
         return Ok(false);

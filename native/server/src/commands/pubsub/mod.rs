@@ -27,9 +27,11 @@ fn publish(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let registry = ctx.caller.server.pubsub();
     ctx.bound(registry.work(post, MAX_QUICK_ITEMS), MAX_QUICK_ITEMS)?;
     let receivers = if ctx.access.is_in_transaction() {
-        ctx.events.publish_later(post);
-        registry.receivers(post)
+        let receivers = registry.receivers(post);
+        ctx.events.publish_later(post, receivers);
+        receivers
     } else {
+        ctx.access.pass_gate()?;
         let (server, position) = (ctx.caller.server, ctx.access.depends_on());
         let (hold, limit) = (server.hold_until(position), server.config().output_limits().pubsub());
         let receivers = registry.publish_after(post, hold, limit, steady_ms);

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use ferric_resp::Protocol;
 
 use super::MAX_QUICK_ITEMS;
-use crate::node::context::{Args, Context, Handlers, Outcome};
+use crate::base::control::Control;
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
+use crate::state::clients::Transport;
 use crate::state::pubsub::Topic;
 
 pub(crate) const HANDLERS: Handlers = &[
@@ -52,6 +54,7 @@ fn add(ctx: &mut Context<'_, '_>, topic: Topic, args: Args<'_>) -> Outcome {
     let server = ctx.caller.server;
     let is_sentinel = ctx.caller.session.service.is_sentinel();
     let registry = if is_sentinel { server.node.discovery.channels() } else { server.pubsub() };
+    let _turn = take_turn(ctx)?;
     for name in &args[1..] {
         ctx.caller.session.subscriptions(registry).add(topic, name, transaction);
         confirm(ctx, topic, Some(name));
@@ -64,16 +67,34 @@ fn add(ctx: &mut Context<'_, '_>, topic: Topic, args: Args<'_>) -> Outcome {
 fn remove(ctx: &mut Context<'_, '_>, topic: Topic, args: Args<'_>) -> Outcome {
     if args.len() > 1 {
         ctx.bound(args.len(), MAX_QUICK_ITEMS)?;
+        let _turn = take_turn(ctx)?;
         args[1..].iter().for_each(|name| remove_one(ctx, topic, name));
         return Ok(());
     }
     let names: Vec<Arc<[u8]>> = ctx.caller.session.subscribed(topic);
     ctx.bound(names.len(), MAX_QUICK_ITEMS)?;
+    let _turn = take_turn(ctx)?;
     if names.is_empty() {
         confirm(ctx, topic, None);
     }
     names.iter().for_each(|name| remove_one(ctx, topic, name));
     Ok(())
+}
+
+/// Places the command between two messages, and writes the earlier ones. A transaction changes its
+/// subscriptions at once, because it may itself have frozen them.
+fn take_turn<'c>(ctx: &mut Context<'c, '_>) -> Result<Option<impl Sized + use<'c>>, Fault> {
+    if ctx.access.is_in_transaction() {
+        return Ok(None);
+    }
+    let Some(turn) = ctx.caller.server.pubsub().begin_change() else {
+        ctx.caller.session.running.control = Some(Control::Sleep(1));
+        return Err(Fault::Rerun(Rerun::Paused));
+    };
+    if ctx.caller.session.peer().transport != Transport::Embedded {
+        super::take_all_mail(ctx);
+    }
+    Ok(Some(turn))
 }
 
 fn remove_one(ctx: &mut Context<'_, '_>, topic: Topic, name: &[u8]) {

@@ -163,7 +163,7 @@ fn atomically(
     ctx.access.begin(None)?;
     ctx.access.let_transaction_wait();
     write(ctx).inspect_err(|_| _ = ctx.access.roll_back())?;
-    Ok(ctx.access.commit()?)
+    crate::execution::order::commit(ctx).inspect_err(|_| _ = ctx.access.roll_back())
 }
 
 /// Removes an index with its aliases.
@@ -194,6 +194,7 @@ pub(crate) fn flush(ctx: &mut Context<'_, '_>, databases: &[u16]) -> Outcome {
     // A standby gets the resulting definitions from its source.
     let is_standby = ctx.caller.session.source.as_ref().is_some_and(|it| it.is_standby);
     if is_standby || matches!(ctx.access.value_info(&key), Ok(None)) {
+        ctx.access.keep_until_reported();
         return Ok(ctx.access.flush(databases)?);
     }
     atomically(ctx, |ctx| {

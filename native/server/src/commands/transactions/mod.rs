@@ -17,7 +17,7 @@ use crate::base::errors::OwnError;
 use crate::execution::cold::{self, Keyspace, MAX_COMMANDS};
 use crate::execution::memory::MAX_UNCHARGED_ARG_BYTES;
 use crate::execution::nested::{nested, refuse};
-use crate::execution::once;
+use crate::execution::{once, order};
 use crate::node::buffers::{CHARGE_STEP_BYTES, charge_client};
 use crate::node::catalog;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
@@ -139,7 +139,7 @@ fn run(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
     let is_answered = ctx.caller.session.running.answer.is_some();
     let attempt = if is_answered { None } else { once::prepare_transaction(ctx, multi)? };
     begin(ctx, multi, attempt.as_ref())?;
-    cold::limit_restarts(ctx)?;
+    order::opened(ctx)?;
     // Before the watches are checked, which the first attempt may have broken.
     if let Some(attempt) = &attempt
         && attempt.replay(ctx)?
@@ -162,7 +162,7 @@ fn run(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
     if ctx.access.needs_more_shards() {
         return Err(Fault::Rerun(Rerun::Paused));
     }
-    crate::execution::nested::commit(ctx)
+    order::commit(ctx)
 }
 
 /// Counts the watched keys as used, so that they cannot change during a long command.
@@ -209,6 +209,9 @@ fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
                     note_next(ctx, queue.clone());
                 }
             })?,
+            Err(_) if ctx.caller.session.has_outdated_rights() => {
+                return Err(Fault::Rerun(Rerun::Paused));
+            }
             Err(text) => refuse(ctx, entry, &text),
         }
         if ctx.reply.len() - start > ctx.caller.session.max_exec_reply && answer.is_none() {

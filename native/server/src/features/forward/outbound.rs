@@ -22,7 +22,7 @@ use crate::state::forward::inbox::{Arrival, Delivery};
 use crate::state::forward::marks::{Mark, Origin};
 use crate::state::forward::mesh::{Mesh, SentMarks};
 use crate::state::forward::outbox::Outbox;
-use crate::state::forward::wire::{Added, Frames, Message};
+use crate::state::forward::wire::{Added, Frames, Message, Stage};
 use crate::state::forward::{LinkError, Wake};
 use crate::state::tracking::{Sending, Written};
 
@@ -237,6 +237,9 @@ impl Outbound {
                     update.since_us = update.since_us.max(since_us);
                     (update.timeout_ms, update.extra) = (timeout_ms, extra.to_vec());
                 });
+                if stage == Stage::Closed && slot.is_closing() {
+                    self.lane.streams.lock().remove(&stream);
+                }
             }
             Message::Lanes { token, count, width } => {
                 self.token = token;

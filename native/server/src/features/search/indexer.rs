@@ -137,7 +137,6 @@ impl Task {
             Ok(count) => count > 0,
             Err(_) => live.backlog.lock().len() < before,
         };
-        access.defer_changed();
         drop(access);
         if live.backlog.lock().len() < WAKE_KEYS && contents.index.needs_maintenance() {
             is_busy = contents.modify(|index| index.maintain(LINK_STEPS));

@@ -256,7 +256,7 @@ fn a_panic_becomes_an_error_reply() {
     let server = &fixture.server;
     let permit = server.permit_call(&fixture.session);
     let mut batch = Batch::new(server, &mut fixture.session, &permit, &mut out, false, 1_000);
-    batch.begin();
+    batch.begin(false);
     assert!(matches!(batch.execute(entry, &[b"defective"]), Ran::Done));
     batch.finish(&Next::Read, &mut out, 0, 0);
     drop(batch);
@@ -290,7 +290,7 @@ fn a_command_with_a_job_replies_when_the_job_is_done() {
         let mut run = |session: &mut Session, expected: &str| {
             let permit = fixture.server.permit_call(session);
             let mut batch = Batch::new(&fixture.server, session, &permit, &mut out, false, 1_000);
-            batch.begin();
+            batch.begin(false);
             batch.session.handlers = Some(&[Some(background)]);
             let ran = batch.execute(entry, &[b"background", arg]);
             batch.finish(&Next::Read, &mut out, 0, 0);

@@ -1,8 +1,8 @@
 //! The handle through which sessions refer to a user.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use arc_swap::ArcSwap;
 
@@ -16,13 +16,20 @@ pub struct Account {
     /// The user has been deleted.
     closed: AtomicBool,
     user: ArcSwap<User>,
+    revision: AtomicU64,
 }
 
 impl Account {
     pub(super) fn new(name: &[u8], user: User) -> Arc<Account> {
         let unrestricted = AtomicBool::new(user.is_unrestricted());
         let (closed, user) = (AtomicBool::new(false), ArcSwap::from_pointee(user));
-        Arc::new(Account { name: name.into(), unrestricted, closed, user })
+        Arc::new(Account {
+            name: name.into(),
+            unrestricted,
+            closed,
+            user,
+            revision: AtomicU64::new(0),
+        })
     }
 
     /// The user's name.
@@ -41,13 +48,21 @@ impl Account {
         self.user.load_full()
     }
 
+    /// Changes both before and after the rules do, so that no reader of either misses that.
+    #[inline]
+    pub fn revision(&self) -> u64 {
+        self.revision.load(SeqCst)
+    }
+
     /// Replaces the rules. They also apply to clients that are already connected.
     pub(super) fn set(&self, user: User) {
         let unrestricted = user.is_unrestricted();
+        self.revision.fetch_add(1, SeqCst);
         // The flag may be true only while the visible rules, old or new, are unrestricted.
         self.unrestricted.store(false, Relaxed);
         self.user.store(Arc::new(user));
         self.unrestricted.store(unrestricted, Relaxed);
+        self.revision.fetch_add(1, SeqCst);
     }
 
     /// Marks the user as deleted and revokes all permissions of its clients.

@@ -3,18 +3,20 @@
 //! A command that finds no data registers its client under its keys while their shards are locked,
 //! so that no change is missed. A client that changes such a key runs the blocked commands in
 //! arrival order, right after its own command, and stores their replies with the waiters. If a
-//! command cannot run there (a key is only on disk), its client is woken to rerun it and keeps its
-//! queue position.
+//! command cannot run there (a key is only on disk), its client is woken to rerun it, and then
+//! serves the next ones. Until all that is done the key is [`Ready`], which keeps later commands
+//! from it.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use ferric_commands::BlockRequest;
 use ferric_commands::context::TimeoutReply;
-use ferric_commands::table::CommandEntry;
-use ferric_engine::Lsn;
+use ferric_commands::table::{CommandEntry, keys_of};
+use ferric_engine::{Lsn, Promise};
 use ferric_resp::Protocol;
 use ferric_runtime::random::HashMap;
 use ferric_runtime::sync::Mutex;
@@ -27,6 +29,34 @@ use crate::base::sparse::Sparse;
 use crate::base::striped::Striped;
 use crate::state::clients::Client;
 use crate::state::transactions::Queued;
+
+/// How long a key is kept for a woken client that does not try its command, as when it reads no
+/// replies. A command that waits for a lock tries once a second.
+const MAX_HAND_OVER: Duration = Duration::from_secs(3);
+
+/// A key that has changed, and whose blocked clients have yet to be served.
+pub struct Ready {
+    pub db: u16,
+    pub key: Box<[u8]>,
+    /// The last of them that has had its turn.
+    pub after: Option<Ticket>,
+    pub promise: Promise,
+    /// For the key to which a woken client moves its element.
+    pub destination: Option<Promise>,
+}
+
+impl Ready {
+    /// Gives the woken client more time. False if later commands may have used the key by now.
+    pub fn renew(&self) -> bool {
+        self.destination.iter().for_each(|promise| _ = promise.limit_to(MAX_HAND_OVER));
+        self.promise.limit_to(MAX_HAND_OVER)
+    }
+
+    /// The same key, for the clients after this one.
+    pub fn after(self, waiter: &Waiter) -> Ready {
+        Ready { after: Some(waiter.ticket), destination: None, ..self }
+    }
+}
 
 /// How a wait ended.
 #[derive(Debug)]
@@ -76,14 +106,23 @@ pub struct Waiter {
 struct State {
     phase: Phase,
     waker: Option<Waker>,
+    /// The keys whose serving continues once this client's command has run.
+    inherited: Vec<Ready>,
+    has_left: bool,
+}
+
+enum Claim {
+    Granted(Ready),
+    /// The command is about to run elsewhere, and the key waits for that.
+    Inherited,
+    /// The client waits no longer.
+    Refused(Ready),
 }
 
 enum Phase {
     Waiting,
-    /// A thread is running the command. `missed` records that a key changed meanwhile, and `ending`
-    /// a request to end the wait.
+    /// A thread is running the command. `ending` is a request to end the wait.
     Running {
-        missed: bool,
         ending: Option<WakeReason>,
     },
     Ended(Option<WakeReason>),
@@ -95,42 +134,70 @@ impl Waiter {
         earlier(self.deadline_ms, self.expiry_ms)
     }
 
+    /// The key that its command writes besides those for which it waits.
+    pub fn destination(&self) -> Option<Box<[u8]>> {
+        let args = self.command.args();
+        let last = args[keys_of(self.command.entry, &args).ok()?.last()?.position];
+        self.keys.iter().all(|key| **key != *last).then(|| last.into())
+    }
+
     /// Whether the client waits on a consumer group, whose removal ends the wait.
     pub fn waits_on_group(&self) -> bool {
         self.of_group
     }
 
-    /// Claims the right to run the command. If another thread holds it, that thread runs the
-    /// command once more.
-    pub fn claim(&self) -> bool {
+    /// Claims the right to run the command for this key.
+    fn claim(&self, ready: Ready) -> Claim {
         let mut state = self.state.lock();
-        match &mut state.phase {
+        match state.phase {
+            _ if state.has_left || self.client.is_abandoned() => return Claim::Refused(ready),
             Phase::Waiting => {
-                state.phase = Phase::Running { missed: false, ending: None };
-                true
+                state.phase = Phase::Running { ending: None };
+                return Claim::Granted(ready);
             }
-            Phase::Running { missed, .. } => {
-                *missed = true;
-                false
-            }
-            Phase::Ended(_) => false,
+            Phase::Running { .. } | Phase::Ended(Some(WakeReason::Again)) => state.inherit(ready),
+            Phase::Ended(_) => return Claim::Refused(ready),
         }
+        Claim::Inherited
     }
 
-    /// Releases the claim after the command found no data. Returns false if it has to run once
-    /// more.
-    pub fn release(&self) -> bool {
+    /// Releases the claim after the command found no data. Returns the keys that have become ready
+    /// meanwhile.
+    #[must_use]
+    pub fn release(&self) -> Vec<Ready> {
         let mut state = self.state.lock();
-        let Phase::Running { missed, ending } = &mut state.phase else { return true };
-        if let Some(ending) = ending.take() {
+        let ended = std::mem::replace(&mut state.phase, Phase::Waiting);
+        if let Phase::Running { ending: Some(ending) } = ended {
             state.end(ending);
-            return true;
         }
-        if std::mem::take(missed) {
-            return false;
+        std::mem::take(&mut state.inherited)
+    }
+
+    /// Wakes the client to run its command itself, and to go on with the key's other waiters. The
+    /// caller holds the claim. Returns the key if the client has gone.
+    #[must_use]
+    pub fn hand_over(&self, ready: Ready) -> Option<Ready> {
+        let mut state = self.state.lock();
+        if state.has_left {
+            return Some(ready);
         }
-        state.phase = Phase::Waiting;
-        true
+        state.inherit(ready);
+        state.end(WakeReason::Again);
+        None
+    }
+
+    /// Takes the keys that the client has been given. It gets no more.
+    #[must_use]
+    pub fn leave(&self) -> Vec<Ready> {
+        let mut state = self.state.lock();
+        state.has_left = true;
+        std::mem::take(&mut state.inherited)
+    }
+
+    /// Calls `act` unless the command has run or is running, and keeps it from running meanwhile.
+    pub fn while_waiting<R>(&self, act: impl FnOnce() -> R) -> Option<R> {
+        let state = self.state.lock();
+        matches!(state.phase, Phase::Waiting).then(act)
     }
 
     /// Ends the wait unless it has already ended. A run that is in progress may still serve the
@@ -139,15 +206,18 @@ impl Waiter {
         let mut state = self.state.lock();
         match &mut state.phase {
             Phase::Waiting => state.end(how),
-            Phase::Running { ending: Some(_), .. } if matches!(how, WakeReason::Again) => {}
-            Phase::Running { ending, .. } => *ending = Some(how),
+            Phase::Running { ending: Some(_) } if matches!(how, WakeReason::Again) => {}
+            Phase::Running { ending } => *ending = Some(how),
             Phase::Ended(_) => {}
         }
     }
 
-    /// Ends the wait. The caller holds the claim.
-    pub fn finish(&self, how: WakeReason) {
-        self.state.lock().end(how);
+    /// Ends the wait. The caller holds the claim. Returns what [`Waiter::release`] does.
+    #[must_use]
+    pub fn finish(&self, how: WakeReason) -> Vec<Ready> {
+        let mut state = self.state.lock();
+        state.end(how);
+        std::mem::take(&mut state.inherited)
     }
 
     /// Registers `waker` to be called when the wait ends. Returns it uncalled if the wait has
@@ -189,6 +259,11 @@ fn earlier(a: Option<u64>, b: Option<u64>) -> Option<u64> {
 }
 
 impl State {
+    fn inherit(&mut self, ready: Ready) {
+        ready.renew();
+        self.inherited.push(ready);
+    }
+
     fn end(&mut self, how: WakeReason) {
         self.phase = Phase::Ended(Some(how));
         if let Some(wake) = self.waker.take() {
@@ -264,12 +339,34 @@ impl Blocked {
     }
 
     /// Takes the keys that database flushes and swaps have added or removed since the last call.
-    pub fn take_changed(&self) -> Vec<(u16, Box<[u8]>)> {
-        if self.changed.is_empty() { Vec::new() } else { self.changed.change(std::mem::take) }
+    pub fn take_changed(&self, mut take: impl FnMut(u16, Box<[u8]>)) {
+        if !self.changed.is_empty() {
+            self.changed.change(|changed| changed.drain(..).for_each(|(db, key)| take(db, key)));
+        }
+    }
+
+    /// Claims the next client that waits for a key. `None` if there is none, or if another thread
+    /// continues with the key.
+    pub fn claim_next(&self, mut ready: Ready) -> Option<(Arc<Waiter>, Ready)> {
+        loop {
+            let waiter = self.next(ready.db, &ready.key, ready.after)?;
+            match waiter.claim(ready) {
+                Claim::Granted(ready) => return Some((waiter, ready)),
+                Claim::Inherited => return None,
+                Claim::Refused(refused) => ready = refused.after(&waiter),
+            }
+        }
+    }
+
+    /// Hands keys to their next waiters, for a client that will not run its command here.
+    pub fn pass_on(&self, mut keys: Vec<Ready>) {
+        while let Some(ready) = keys.pop() {
+            keys.extend(self.claim_next(ready).and_then(|(waiter, ready)| waiter.hand_over(ready)));
+        }
     }
 
     /// The first client after `ticket` that waits for a key.
-    pub fn next(&self, db: u16, key: &[u8], ticket: Option<Ticket>) -> Option<Arc<Waiter>> {
+    fn next(&self, db: u16, key: &[u8], ticket: Option<Ticket>) -> Option<Arc<Waiter>> {
         let from = ticket.map_or(Bound::Unbounded, Bound::Excluded);
         self.by_key.get(db, key, |queue| {
             queue.range((from, Bound::Unbounded)).next().map(|(_, waiter)| Arc::clone(waiter))
@@ -304,7 +401,12 @@ impl Blocked {
             timeout_reply: request.timeout_reply,
             silent,
             keys: request.keys.iter().map(|&key| key.into()).collect(),
-            state: Mutex::new(State { phase: Phase::Waiting, waker: None }),
+            state: Mutex::new(State {
+                phase: Phase::Waiting,
+                waker: None,
+                inherited: Vec::new(),
+                has_left: false,
+            }),
         });
         self.add(&waiter);
         let wait_ms = waiter.alarm_ms().map(|end| end.saturating_sub(steady_ms));

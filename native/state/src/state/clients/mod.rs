@@ -1,6 +1,7 @@
 //! The registry of connected clients, for CLIENT LIST, CLIENT KILL and INFO.
 
 pub mod intake;
+pub mod orphans;
 pub mod output_limits;
 pub mod pause;
 mod revocation;
@@ -8,9 +9,9 @@ pub mod streaming;
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU16, AtomicU64, AtomicUsize};
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use ferric_commands::{Args, RedisVersion, table};
@@ -111,6 +112,8 @@ pub struct Client {
     pub watched_keys: AtomicUsize,
     /// See [`Client::abandon`].
     abandoned: AtomicBool,
+    /// Set while its connection is closed, and its writes have yet to run.
+    pub orphan: Mutex<Weak<orphans::Orphan>>,
     /// See [`Client::note_draining`].
     draining: AtomicBool,
     /// See [`Client::revoke`].
@@ -183,6 +186,7 @@ impl Client {
             overflowed: AtomicBool::new(false),
             input_overflowed: AtomicBool::new(false),
             watched_keys: AtomicUsize::new(0),
+            orphan: Mutex::default(),
             abandoned: AtomicBool::new(false),
             draining: AtomicBool::new(false),
             forwarding: AtomicU8::new(0),
@@ -207,7 +211,7 @@ impl Client {
 
     /// Marks the client as killed: it executes nothing more.
     pub fn kill(&self) {
-        self.killed.store(true, Relaxed);
+        self.killed.store(true, SeqCst);
     }
 
     /// Kills the client and notifies its transport to close the connection.
@@ -304,7 +308,7 @@ impl Client {
     /// Whether the client has been killed.
     #[inline]
     pub fn is_killed(&self) -> bool {
-        self.killed.load(Relaxed)
+        self.killed.load(SeqCst)
     }
 
     /// Whether the client is alive, or is still sending its last replies.
@@ -528,6 +532,7 @@ pub struct Clients {
     pub input_overflows: AtomicU64,
     pub output_overflows: AtomicU64,
     pub intake: Arc<intake::Intake>,
+    pub orphans: orphans::Orphans,
 }
 
 #[derive(Default)]

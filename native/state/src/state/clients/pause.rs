@@ -74,7 +74,7 @@ impl Pause {
     /// Whether commands have to call `admit`.
     #[inline]
     pub fn is_active(&self) -> bool {
-        self.active.load(Ordering::Acquire)
+        self.active.load(Ordering::SeqCst)
     }
 
     /// Pauses commands until `until_ms`. Overlapping pauses take the stricter scope and the later
@@ -83,7 +83,7 @@ impl Pause {
         let mut state = self.state.lock();
         let (held, until) = state.held.unwrap_or((scope, until_ms));
         state.held = Some((held.max(scope), until.max(until_ms)));
-        self.active.store(true, Ordering::Release);
+        self.active.store(true, Ordering::SeqCst);
     }
 
     /// Suspends expiry in this engine for the rest of the pause, if there is one.

@@ -238,6 +238,26 @@ messages! {
     47 Track { stream: u64, key: &'a [u8] }
 }
 
+impl Message<'_> {
+    /// A round without commands.
+    pub fn empty_round(stream: u64) -> Self {
+        Message::Run {
+            stream,
+            is_transaction: false,
+            is_login: false,
+            watch: RemoteWatch::None,
+            timeout_ms: 0,
+            since_us: 0,
+            commands: &[],
+            takes_streams: Added(false),
+            epoch: Added(0),
+            is_per_group: Added(false),
+            leaves_lane: Added(false),
+            tracks_scripts: Added(false),
+        }
+    }
+}
+
 /// Received bytes that do not make a whole frame yet, or wait for a fence.
 #[derive(Default)]
 pub struct Frames(Vec<u8>);

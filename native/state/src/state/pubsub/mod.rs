@@ -1,9 +1,10 @@
 //! Pub/Sub: the registry of subscriptions, and message delivery.
 //!
-//! A message is encoded once and put into the mailbox of each receiver, while the channel is
-//! locked: all subscribers of a channel see its messages in the same order.
+//! A message is encoded once and put into the mailbox of each receiver, under
+//! [one lock](order): all subscribers see all messages in the same order.
 
 pub mod mailbox;
+pub mod order;
 mod subscriptions;
 #[cfg(test)]
 mod tests;
@@ -101,8 +102,7 @@ pub struct PubSub {
     total: AtomicUsize,
     /// The subscriptions on other nodes.
     mesh: Arc<Mesh>,
-    /// Held while a message goes to several nodes, so that all of them see the same order.
-    order: Mutex<()>,
+    order: order::Order,
 }
 
 /// Adds a subscriber. Returns the stored name, and whether the name is new.
@@ -178,9 +178,17 @@ impl PubSub {
         limit: OutputLimit,
         now_ms: impl Fn() -> u64 + Copy,
     ) -> usize {
-        let has_peers = self.mesh.has_subscribers();
-        let _order = has_peers.then(|| self.order.lock());
-        let elsewhere = if has_peers { self.mesh.publish(post, hold) } else { 0 };
+        self.publisher().publish(post, hold, limit, now_ms)
+    }
+
+    fn send(
+        &self,
+        post: Post<'_>,
+        hold: Option<Hold<'_>>,
+        limit: OutputLimit,
+        now_ms: impl Fn() -> u64 + Copy,
+    ) -> usize {
+        let elsewhere = if self.mesh.has_subscribers() { self.mesh.publish(post, hold) } else { 0 };
         if self.mesh.inbox().holds_own() {
             let here = self.each(post, |_, _, _| {});
             if here == 0 || self.mesh.hold_own(post, hold) {
@@ -207,6 +215,7 @@ impl PubSub {
             let prefers_copy = clients.len() <= MAX_COPIED_RECEIVERS;
             let message = Encoded { bytes: buffer, shared: OnceCell::new(), prefers_copy };
             for client in clients.values().filter(is_receiver) {
+                ferric_runtime::sim::probe::delay("before a message");
                 client.deliver(&message, hold, limit, now_ms);
             }
             buffer.clear();

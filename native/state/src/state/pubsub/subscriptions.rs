@@ -56,6 +56,11 @@ impl Subscriptions {
         self.note(topic);
     }
 
+    /// Whether there are tentative changes.
+    pub fn is_changing(&self) -> bool {
+        !self.changes.is_empty()
+    }
+
     /// Makes the tentative changes permanent.
     pub fn commit(&mut self) {
         self.changes.clear();

@@ -150,7 +150,6 @@ pub(super) fn with_access<R>(
     let (result, position) = outer.unpinned(|| {
         let mut access = documents::enter(request.engine, now_ms);
         let result = read(&mut access);
-        access.defer_changed();
         (result, access.depends_on())
     });
     outer.depend_on_position(position);

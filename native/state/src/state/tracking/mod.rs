@@ -1,14 +1,14 @@
 //! Client-side caching: tracks which clients may have cached which keys.
 //!
 //! A tracking client is registered under the keys of each read command before the command reads
-//! them. On a write, the engine checks for registrations under the lock of the key's shard, after
-//! the change is visible. Once the lock is released, the writer notifies those clients and ends
-//! their registrations. So a client that registered too late to be found reads the new value. The
-//! message waits in the client's mailbox, which is emptied between commands, so it follows the
-//! reply with the old value.
+//! them. A writer notifies the registered clients, and ends their registrations, before it unlocks
+//! its keys. The client's own command takes its pending messages when it has locked its keys, and
+//! then registers again. So a reply follows the invalidations of all changes that it shows, and
+//! precedes those of later ones. Forwarded commands need [more](round).
 
 mod message;
 pub mod mode;
+pub mod round;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::BuildHasher;
@@ -175,15 +175,6 @@ impl Tracking {
         is_new
     }
 
-    /// Invalidates a key for one client, if a change has ended its registration.
-    pub fn invalidate_again(&self, client: &Arc<Client>, key: &[u8], sending: Sending<'_>) {
-        let is_registered =
-            self.part(key).lock().get(key).is_some_and(|it| it.contains(&client.id));
-        if !is_registered {
-            self.send(client, Stale::Keys(&[key]), sending);
-        }
-    }
-
     /// Ends the registrations under this key, except that of a writer that knows the change.
     /// Returns their clients.
     fn take(&self, Written { key, by, known }: Written<'_>) -> BTreeSet<u64> {
@@ -225,7 +216,7 @@ impl Tracking {
                     && !mode.is_broadcast()
                     && !(mode.is_no_loop() && change.by == Some(id))
                 {
-                    self.send(&client, Stale::Keys(&[change.key]), sending);
+                    self.send(&client, Stale::Keys(&[change.key]), change.by == Some(id), sending);
                 }
             }
         }
@@ -247,7 +238,8 @@ impl Tracking {
                 let keys: Vec<&[u8]> =
                     matching.iter().filter(|(_, by)| !own(**by)).map(|(key, _)| *key).collect();
                 if !keys.is_empty() {
-                    self.send(client, Stale::Keys(&keys), sending);
+                    let is_own = matching.values().all(|by| *by == Some(*id));
+                    self.send(client, Stale::Keys(&keys), is_own, sending);
                 }
             }
         }
@@ -270,7 +262,7 @@ impl Tracking {
         }
         // Notify last, so that a registration made after the message is not dropped.
         for client in self.clients.list().iter().filter(|client| client.tracking().is_on()) {
-            self.send(client, Stale::All, sending);
+            self.send(client, Stale::All, false, sending);
         }
     }
 
@@ -297,14 +289,17 @@ impl Tracking {
             self.count_out(&clients);
             for client in clients.into_iter().filter_map(|id| self.clients.get(id)) {
                 if client.tracking().is_on() && !client.tracking().is_broadcast() {
-                    self.send(&client, Stale::Keys(&[&key]), sending);
+                    self.send(&client, Stale::Keys(&[&key]), false, sending);
                 }
             }
         }
     }
 
-    /// Sends a message to the client, or to its redirection target.
-    fn send(&self, client: &Arc<Client>, stale: Stale<'_>, sending: Sending<'_>) {
+    /// Sends a message to the client, or to its redirection target. `is_own` if it has made the change.
+    fn send(&self, client: &Arc<Client>, stale: Stale<'_>, is_own: bool, sending: Sending<'_>) {
+        if !client.tracking().round.admit(stale, is_own) {
+            return;
+        }
         let Sending { limit, now_ms, hold } = sending;
         let redirect = client.tracking().redirect();
         let target = if redirect == 0 { None } else { self.clients.get(redirect) };

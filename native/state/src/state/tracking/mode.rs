@@ -3,6 +3,8 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU8, AtomicU64};
 
+use super::round::RoundInvalidations;
+
 const ON: u8 = 1;
 const BROADCAST: u8 = 1 << 1;
 const OPT_IN: u8 = 1 << 2;
@@ -33,6 +35,7 @@ pub struct Options {
 pub struct Mode {
     flags: AtomicU8,
     redirect: AtomicU64,
+    pub round: RoundInvalidations,
 }
 
 impl Mode {

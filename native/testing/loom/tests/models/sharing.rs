@@ -8,6 +8,11 @@ fn no_call_outlasts_a_drain() {
 }
 
 #[test]
+fn no_write_outlasts_a_fence() {
+    models::no_write_outlasts_a_fence();
+}
+
+#[test]
 fn a_writer_misses_no_watcher() {
     models::a_writer_misses_no_watcher();
 }

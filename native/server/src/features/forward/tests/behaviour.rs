@@ -237,13 +237,13 @@ fn an_invalidation_follows_the_value_that_it_invalidates() {
     world.exchange();
     assert_eq!(writer.run(&mut world, "SET k 2"), "OK");
     world.exchange();
-    assert_eq!(reader.receive(&mut world, 2), "1; [invalidate [k]]");
+    assert_eq!(reader.receive(&mut world, 3), "[invalidate [k]]; 1; [invalidate [k]]");
     world.change_leader(2, false);
     assert_eq!(reader.receive(&mut world, 1), "[invalidate nil]");
 }
 
 #[test]
-fn an_invalidation_does_not_overtake_a_read_that_the_leader_has_paused() {
+fn an_invalidation_is_repeated_after_a_read_that_the_leader_has_paused() {
     let (mut world, [mut admin, mut reader]) = start([0, 1]);
     reader.run(&mut world, "HELLO 3");
     assert_eq!(reader.run(&mut world, "CLIENT TRACKING ON"), "OK");
@@ -251,9 +251,49 @@ fn an_invalidation_does_not_overtake_a_read_that_the_leader_has_paused() {
     reader.send("SET k 1; GET k");
     assert_eq!(reader.receive(&mut world, 1), "(waiting)");
     world.servers[1].tracking().invalidate_all(Sending::now(world.servers[1].config()));
-    assert_eq!(reader.receive(&mut world, 1), "(waiting)");
+    assert_eq!(reader.receive(&mut world, 2), "[invalidate nil]; (waiting)");
     assert_eq!(admin.run(&mut world, "CLIENT UNPAUSE"), "OK");
-    assert_eq!(reader.receive(&mut world, 3), "OK; 1; [invalidate nil]");
+    assert_eq!(reader.receive(&mut world, 3), "OK; 1; [invalidate [k]]");
+}
+
+#[test]
+fn a_forwarded_reply_follows_the_invalidations_of_the_write_that_it_shows() {
+    let (mut world, [mut writer, mut reader]) = start([0, 1]);
+    reader.run(&mut world, "HELLO 3; CLIENT TRACKING ON; GET a");
+    reader.send("GET b; GET other");
+    reader.step(&world);
+    writer.send("MSET a 1 b 1");
+    writer.step(&world);
+    let expected = "[invalidate [a]]; [invalidate [b]]; 1; [invalidate [b]]; nil";
+    assert_eq!(reader.receive(&mut world, 5), expected);
+}
+
+#[test]
+fn a_pause_or_kill_on_a_follower_waits_for_a_write_that_it_has_forwarded() {
+    for (command, reply) in [("CLIENT PAUSE 600000 WRITE", "OK"), ("CLIENT KILL TYPE normal", "1")]
+    {
+        let (mut world, [mut writer, mut admin, mut reader]) = start([1, 1, 0]);
+        world.pipe(1, 0).is_stalled = true;
+        assert_eq!(writer.run(&mut world, "SET k 1"), "(waiting)");
+        assert_eq!(admin.run(&mut world, command), "(waiting)");
+        drop(writer);
+        assert_eq!(admin.receive(&mut world, 1), "(waiting)");
+        world.pipe(1, 0).is_stalled = false;
+        assert_eq!(admin.receive(&mut world, 1), reply);
+        assert_eq!(reader.run(&mut world, "GET k"), "1");
+    }
+}
+
+#[test]
+fn a_closed_connection_keeps_its_keys_until_the_leader_has_ended_its_round() {
+    let (mut world, [mut closed, mut later]) = start([1, 1]);
+    world.pipe(1, 0).is_stalled = true;
+    assert_eq!(closed.run(&mut world, "SET k old"), "(waiting)");
+    drop(closed);
+    assert_eq!(later.run(&mut world, "SET k new GET"), "(waiting)");
+    assert!(!later.session.awaits_round());
+    world.pipe(1, 0).is_stalled = false;
+    assert_eq!(later.receive(&mut world, 1), "old");
 }
 
 #[test]

@@ -135,7 +135,7 @@ impl Client {
         let uncalled = match next {
             Next::Read if self.is_embedded => return drop(self.unsent.pop_front()),
             Next::Read => None,
-            Next::Again => Some(wake as _),
+            Next::Again | Next::Control(Control::Sleep(_)) => Some(wake as _),
             Next::Waiting => self.session.wait_for_job(wake),
             Next::Control(Control::Block(_)) => self.session.on_unblocked(wake),
             Next::Control(Control::Close) => return self.is_closed = true,

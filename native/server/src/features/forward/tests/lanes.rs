@@ -94,7 +94,7 @@ fn a_reply_follows_the_messages_and_invalidations_that_precede_it() {
 }
 
 #[test]
-fn an_invalidation_on_the_trunk_does_not_overtake_the_value_on_a_lane() {
+fn an_invalidation_on_the_trunk_is_repeated_after_the_value_on_a_lane() {
     let (mut world, [mut reader, mut writer]) = on_lanes();
     reader.run(&mut world, "SET k 1; HELLO 3; CLIENT TRACKING ON; GET other");
     reader.send("GET k");
@@ -104,7 +104,7 @@ fn an_invalidation_on_the_trunk_does_not_overtake_the_value_on_a_lane() {
     lane.deliver(1, usize::MAX, 0);
     lane.is_stalled = true;
     assert_eq!(writer.run(&mut world, "INCR k"), "2");
-    assert_eq!(reader.receive(&mut world, 1), "(waiting)");
+    assert_eq!(reader.receive(&mut world, 2), "[invalidate [k]]; (waiting)");
     first_lane(&mut world).is_stalled = false;
     assert_eq!(reader.receive(&mut world, 2), "1; [invalidate [k]]");
 }

@@ -1,0 +1,255 @@
+//! One test for each fault in the order of events. [`super::histories`] searches for more.
+
+use std::time::Duration;
+
+use ferric_engine::io::sim::SimIo;
+use ferric_runtime::sim::{self, probe};
+use ferric_runtime::thread;
+
+use crate::base::progress::Next;
+use crate::node::session::Session;
+use crate::state::clients::orphans::Orphan;
+use crate::testing::local_peer;
+use crate::testing::store::{Store, command, open, proceed, text};
+
+/// What each command of a script or transaction takes.
+const STEP: Duration = Duration::from_millis(100);
+
+fn simulate(setup: &str, test: impl FnOnce(&Store) + Send) {
+    sim::run(1, || {
+        let mut store = open(SimIo::new());
+        store.write(setup);
+        probe::set_delays(Some(Box::new(|place| {
+            (place == "within a transaction").then_some(STEP)
+        })));
+        test(&store);
+    });
+}
+
+fn connect(store: &Store) -> Session {
+    store.server.connect(local_peer(2)).expect("accepted")
+}
+
+fn finish(store: &Store, session: &mut Session, input: &[u8]) -> String {
+    proceed(store, session, input).map_or("(blocked)".into(), |reply| text(&reply))
+}
+
+fn say(store: &Store, line: &str) -> String {
+    finish(store, &mut connect(store), &command(line))
+}
+
+/// A script with these commands and keys, which returns the last reply.
+fn script(commands: &str, keys: &str) -> Vec<u8> {
+    let call = |line: &str| format!("r=redis.call('{}')", line.replace(' ', "','"));
+    let source: String = commands.split("; ").map(call).collect();
+    let count = keys.split_whitespace().count();
+    command(format!("EVAL local\tr;{source}return(r) {count} {keys}").trim_end())
+}
+
+/// Calls `meanwhile` during the script's first command. Returns the output of its first call.
+fn beside(store: &Store, session: &mut Session, script: &[u8], meanwhile: impl FnOnce()) -> String {
+    thread::scope(|scope| {
+        let worker = scope.spawn(|| {
+            let mut out = Vec::new();
+            store.server.execute(session, script, &mut out, true);
+            String::from_utf8_lossy(&out).into_owned()
+        });
+        thread::sleep(STEP / 2);
+        meanwhile();
+        worker.join().expect("no panic")
+    })
+}
+
+#[test]
+fn a_ttl_counts_from_the_end_of_the_wait_for_a_script() {
+    simulate("PING", |store| {
+        beside(store, &mut connect(store), &script("GET lock", "lock"), || {
+            assert_eq!(say(store, "SET lock first NX PX 20"), "OK");
+            assert_eq!(say(store, "PTTL lock"), "20");
+        });
+    });
+}
+
+#[test]
+fn a_script_does_not_take_a_lock_at_a_time_before_its_release() {
+    simulate("SET lock first", |store| {
+        let mut client = connect(store);
+        let take = script("GET a; SET lock second NX PX 1000", "a b c d e f");
+        assert_eq!(beside(store, &mut client, &take, || drop(say(store, "DEL lock"))), "");
+        assert_eq!(finish(store, &mut client, b""), "OK");
+        assert_eq!(say(store, "PTTL lock"), "800");
+    });
+}
+
+#[test]
+fn what_a_script_is_renewing_is_never_seen_expired() {
+    for (renewal, read, reply) in [
+        ("HPERSIST h FIELDS 1 f", "HGET h f", "1"),
+        ("PERSIST k", "KEYS k", "k"),
+        ("PERSIST k", "SCAN 0 MATCH k COUNT 1000", "0 k"),
+    ] {
+        simulate("HSET h f 1 g 1; HPEXPIRE h 20 FIELDS 1 f; SET k 1 PX 20", |store| {
+            beside(store, &mut connect(store), &script(renewal, "h k a b c d"), || {
+                assert_eq!(say(store, read), reply);
+            });
+        });
+    }
+}
+
+#[test]
+fn a_running_script_has_no_effect_until_a_pause_is_over() {
+    simulate("SET k 0", |store| {
+        let mut client = connect(store);
+        let pause = || assert_eq!(say(store, "CLIENT PAUSE 60000 WRITE"), "OK");
+        assert_eq!(beside(store, &mut client, &script("INCR k", "k"), pause), "");
+        assert_eq!(finish(store, &mut client, b""), "(blocked)");
+        assert_eq!(say(store, "GET k"), "0");
+        say(store, "CLIENT UNPAUSE");
+        assert_eq!(finish(store, &mut client, b""), "1");
+    });
+}
+
+#[test]
+fn a_running_script_has_no_effect_once_its_client_is_killed_or_restricted() {
+    for change in ["CLIENT KILL USER ann", "ACL DELUSER ann", "ACL SETUSER ann -incr"] {
+        for commands in ["INCR k", "INCR k; INCR k"] {
+            simulate("SET k 0; ACL SETUSER ann on nopass ~* +@all", |store| {
+                let mut client = connect(store);
+                finish(store, &mut client, &command("AUTH ann any"));
+                beside(store, &mut client, &script(commands, "k"), || drop(say(store, change)));
+                store.server.execute(&mut client, b"", &mut Vec::new(), true);
+                assert_eq!(say(store, "GET k"), "0", "{change}: {commands}");
+            });
+        }
+    }
+}
+
+#[test]
+fn the_reply_to_a_pause_waits_for_the_commit_of_earlier_writes() {
+    simulate("PING", |store| {
+        let _stopped = store.stop_disk();
+        let wait = |line| {
+            store.server.execute(&mut connect(store), &command(line), &mut Vec::new(), false).wait
+        };
+        let written = wait("SET k 1");
+        assert!(written > 0 && wait("CLIENT PAUSE 60000 WRITE") >= written);
+    });
+}
+
+#[test]
+fn only_commands_on_its_keys_wait_for_the_write_of_a_closed_connection() {
+    simulate("PING", |store| {
+        let mut closed = connect(store);
+        let next = |session: &mut Session, line| {
+            store.server.execute(session, &command(line), &mut Vec::new(), false).next
+        };
+        beside(store, &mut connect(store), &script("GET k", "k"), || {
+            assert_eq!(next(&mut closed, "SET k old"), Next::Long);
+        });
+        let keys = closed.footprint().expect("logged in");
+        let orphan = Orphan::new(store.server.clients(), closed.client(), &keys);
+        let mut later = connect(store);
+        assert_eq!(next(&mut later, "SET other 1"), Next::Read);
+        assert_ne!(next(&mut later, "SET k new GET"), Next::Read);
+        assert_eq!(finish(store, &mut closed, b""), "OK");
+        drop(orphan);
+        assert_eq!(finish(store, &mut later, b""), "old");
+    });
+}
+
+/// Pushes a job for a worker whose destination is locked, so that it has to run its command itself.
+fn hand_over_job(store: &Store) -> [Session; 2] {
+    let workers = ["BLMOVE jobs active LEFT RIGHT 0", "BLPOP jobs 0"].map(|line| {
+        let mut worker = connect(store);
+        assert_eq!(finish(store, &mut worker, &command(line)), "(blocked)");
+        worker
+    });
+    beside(store, &mut connect(store), &script("LLEN active", "active a b c d e"), || {
+        assert_eq!(say(store, "RPUSH jobs one"), "1");
+    });
+    workers
+}
+
+#[test]
+fn later_commands_wait_for_a_blocked_client_that_has_to_run_its_command_itself() {
+    for (line, reply) in [("LPOP jobs", "nil"), ("LLEN active", "1"), ("CLIENT PAUSE 9000", "OK")] {
+        simulate("PING", |store| {
+            let [mut first, _second] = hand_over_job(store);
+            let mut later = connect(store);
+            let mut out = Vec::new();
+            store.server.execute(&mut later, &command(line), &mut out, false);
+            assert_eq!(out, b"", "{line}");
+            assert_eq!(finish(store, &mut first, b""), "one");
+            assert_eq!(finish(store, &mut later, b""), reply);
+        });
+    }
+}
+
+#[test]
+fn a_job_goes_to_the_next_worker_if_the_woken_one_disconnects() {
+    simulate("PING", |store| {
+        let [first, mut second] = hand_over_job(store);
+        drop(first);
+        assert_eq!(finish(store, &mut second, b""), "jobs one");
+    });
+}
+
+#[test]
+fn a_woken_worker_that_never_runs_does_not_keep_its_key_for_ever() {
+    simulate("PING", |store| {
+        let _workers = hand_over_job(store);
+        assert_eq!(say(store, "LPOP jobs"), "one");
+    });
+}
+
+#[test]
+fn a_script_counts_only_the_subscribers_that_get_its_message() {
+    simulate("PING", |store| {
+        let [mut subscriber, mut client] = [(); 2].map(|()| connect(store));
+        finish(store, &mut subscriber, &command("SUBSCRIBE c"));
+        let leave = || drop(finish(store, &mut subscriber, &command("UNSUBSCRIBE")));
+        assert_eq!(beside(store, &mut client, &script("PUBLISH c m", "k"), leave), "");
+        assert_eq!(finish(store, &mut client, b""), "0");
+    });
+}
+
+#[test]
+fn a_reply_that_shows_an_uncommitted_write_follows_its_invalidation() {
+    for read in [command("GET b"), script("GET b", "")] {
+        simulate("MSET a 0 b 0", |store| {
+            let mut reader = connect(store);
+            let mut out = Vec::new();
+            let setup = b"HELLO 3\r\nCLIENT TRACKING ON\r\nGET a\r\n";
+            store.server.execute(&mut reader, setup, &mut out, true);
+            let _stopped = store.stop_disk();
+            say(store, "MSET a 1 b 1");
+            out.clear();
+            store.server.execute(&mut reader, &read, &mut out, true);
+            let expected = ">2 $10 invalidate *1 $1 a $1 1 ";
+            assert_eq!(String::from_utf8_lossy(&out).replace("\r\n", " "), expected);
+        });
+    }
+}
+
+#[test]
+fn keys_shows_one_moment_whenever_a_rename_or_a_swap_happens() {
+    for change in ["RENAME a b", "RENAME b a", "SWAPDB 0 1"] {
+        for ms in 0..15 {
+            let setup = if change == "RENAME b a" { "SET b 1" } else { "SET a 1" };
+            simulate(&format!("{setup}; SELECT 1; SET b 1"), |store| {
+                let lister = std::thread::current().id();
+                let delay = move |_| {
+                    (std::thread::current().id() == lister).then_some(Duration::from_millis(1))
+                };
+                probe::set_delays(Some(Box::new(delay)));
+                thread::scope(|scope| {
+                    scope.spawn(|| {
+                        thread::sleep(Duration::from_millis(ms));
+                        assert_eq!(say(store, change), "OK");
+                    });
+                    assert_eq!(say(store, "KEYS *").len(), 1, "{change} after {ms} ms");
+                });
+            });
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! Closed connections whose writes have yet to run.
+//!
+//! A client that times out closes its connection, and goes on with another. Its old write must not
+//! replace a newer one. Nor may it be dropped, because other clients close right after sending. So
+//! later commands on the same keys wait for it.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicU64, AtomicUsize};
+
+use ferric_commands::Args;
+use ferric_commands::table::{self, CommandEntry, Flag, Trait};
+use ferric_resp::{ArgSlices, Decoder, Limits, Step};
+use ferric_runtime::random::{HashMap, HashSet};
+use ferric_runtime::sync::RwLock;
+
+use super::{Client, Clients};
+
+/// Commands with more keys or bytes than these count as using all keys.
+const MAX_KEYS: usize = 4096;
+pub const MAX_EXAMINED_BYTES: usize = 1 << 20;
+
+/// The keys that commands use, in any database.
+#[derive(Default)]
+pub struct Footprint {
+    hashes: HashSet<u64>,
+    is_everything: bool,
+    /// The input so far ends within a command.
+    is_incomplete: bool,
+}
+
+impl Footprint {
+    /// Adds a command that reads or writes. A script counts with its declared keys, if it has any.
+    pub fn add(&mut self, entry: &CommandEntry, args: Args<'_>) {
+        let (entry, args) = table::wrapped(entry, args).unwrap_or((entry, args));
+        let keys = table::keys_of(entry, args).unwrap_or_default();
+        let uses_data = writes(entry) || entry.has(Flag::Readonly);
+        self.is_everything |=
+            keys.is_empty() && uses_data || self.hashes.len() + keys.len() > MAX_KEYS;
+        if !self.is_everything {
+            let hash = |name| BuildHasherDefault::<DefaultHasher>::default().hash_one(name);
+            self.hashes.extend(keys.iter().map(|key| hash(args[key.position])));
+        }
+    }
+
+    /// Adds a command if it may write.
+    pub fn add_write(&mut self, entry: &CommandEntry, args: Args<'_>) {
+        if writes(table::wrapped(entry, args).map_or(entry, |(inner, _)| inner)) {
+            self.add(entry, args);
+        }
+    }
+
+    /// Adds the writes in a client's input.
+    pub fn add_input(&mut self, input: &[u8]) {
+        if input.is_empty() {
+            return;
+        }
+        self.is_everything |= self.is_incomplete || input.len() > MAX_EXAMINED_BYTES;
+        let mut decoder = Decoder::new();
+        let mut slices = ArgSlices::default();
+        let mut feed = decoder.feed(input, &Limits::authenticated());
+        let mut left = input.len();
+        while !self.is_everything && matches!(feed.next(), Step::Command) {
+            left = feed.remaining();
+            slices.with(feed.args(), |args| {
+                let entry = table::named_by(args).filter(|entry| entry.accepts(args.len()));
+                entry.into_iter().for_each(|entry| self.add_write(entry, args));
+            });
+        }
+        self.is_incomplete = left > 0;
+        feed.discard();
+    }
+
+    pub fn is_empty(&self) -> bool {
+        !self.is_everything && self.hashes.is_empty()
+    }
+
+    /// Its entries in the registry, where `None` stands for all keys.
+    fn entries(&self) -> Vec<Option<u64>> {
+        if self.is_everything {
+            vec![None]
+        } else {
+            self.hashes.iter().copied().map(Some).collect()
+        }
+    }
+}
+
+fn writes(entry: &CommandEntry) -> bool {
+    entry.has(Flag::Write) || entry.is(Trait::RunsScript) && !entry.has(Flag::Readonly)
+}
+
+/// The place of an orphan: when its input arrived, and how many were registered before it.
+type Ticket = (u64, u64);
+
+/// The orphans of a node. Their number is bounded by that of its clients and forwarded rounds.
+#[derive(Default)]
+pub struct Orphans {
+    count: AtomicUsize,
+    registered: AtomicU64,
+    table: RwLock<Table>,
+}
+
+#[derive(Default)]
+struct Table {
+    entries: BTreeMap<Ticket, Vec<Option<u64>>>,
+    by_key: std::collections::BTreeSet<(Option<u64>, Ticket)>,
+    by_client: HashMap<u64, Ticket>,
+}
+
+/// Keeps later commands from a closed connection's keys, until it is dropped.
+pub struct Orphan {
+    clients: Arc<Clients>,
+    id: u64,
+}
+
+impl Orphan {
+    /// `None` if the connection has no write left.
+    pub fn new(clients: &Arc<Clients>, client: &Client, keys: &Footprint) -> Option<Arc<Orphan>> {
+        if keys.is_empty() {
+            return None;
+        }
+        let orphans = &clients.orphans;
+        let mut table = orphans.table.write();
+        orphans.count.fetch_add(1, SeqCst);
+        let ticket = (client.last_ms.load(Relaxed), orphans.registered.fetch_add(1, SeqCst));
+        let entries = keys.entries();
+        table.by_key.extend(entries.iter().map(|key| (*key, ticket)));
+        table.entries.insert(ticket, entries);
+        table.by_client.insert(client.id, ticket);
+        let orphan = Arc::new(Orphan { clients: Arc::clone(clients), id: client.id });
+        *client.orphan.lock() = Arc::downgrade(&orphan);
+        Some(orphan)
+    }
+}
+
+impl Drop for Orphan {
+    fn drop(&mut self) {
+        let mut table = self.clients.orphans.table.write();
+        let Some(ticket) = table.by_client.remove(&self.id) else { return };
+        for key in table.entries.remove(&ticket).unwrap_or_default() {
+            table.by_key.remove(&(key, ticket));
+        }
+        self.clients.orphans.count.fetch_sub(1, SeqCst);
+    }
+}
+
+impl Orphans {
+    #[inline]
+    pub fn are_any(&self) -> bool {
+        self.count.load(SeqCst) > 0
+    }
+
+    /// How many there have been.
+    pub fn registered(&self) -> u64 {
+        self.registered.load(SeqCst)
+    }
+
+    /// Whether this client has to wait before it uses these keys.
+    pub fn precede(&self, client: &Client, keys: &Footprint) -> bool {
+        let table = self.table.read();
+        let own = table.by_client.get(&client.id).copied().unwrap_or((u64::MAX, u64::MAX));
+        if keys.is_everything {
+            return table.entries.range(..own).next().is_some();
+        }
+        let is_taken = |key| table.by_key.range((key, (0, 0))..(key, own)).next().is_some();
+        keys.hashes.iter().any(|hash| is_taken(None) || is_taken(Some(*hash)))
+    }
+
+    /// Whether a connection has been closed since there were `known` of them, whose input had
+    /// arrived before this client's.
+    pub fn has_new_before(&self, known: u64, client: &Client) -> bool {
+        let earlier = ..(client.last_ms.load(Relaxed), 0);
+        self.are_any() && self.table.read().entries.range(earlier).any(|(it, _)| it.1 >= known)
+    }
+}
