@@ -172,7 +172,8 @@ fn many_histories_have_a_serial_order_and_reach_every_situation() {
 #[test]
 #[ignore = "slow"]
 fn the_model_rejects_a_history_when_any_mechanism_is_undone() {
-    for fault in FAULTS {
+    let only = from_env::<String>("FERRIC_TEST_FAULT").unwrap_or_default();
+    for fault in FAULTS.into_iter().filter(|fault| fault.contains(&only)) {
         let seed = (1..=5000).find(|seed| simulate(*seed, Some(fault)).is_err());
         println!("{fault}: seed {}", seed.expect(fault));
     }

@@ -179,8 +179,14 @@ impl<'r> Attempt<'r> {
         }
         self.earliest_ms = call.sent.ms;
         self.latest_ms = call.answered.ms;
+        let before = self.state.items;
         for (number, step) in steps.iter().enumerate() {
             self.step(client, *step, call.replies.as_ref().map_or("OK", |it| &it[number]))?;
+        }
+        for (at, item) in before.iter().enumerate() {
+            if item.value != self.state.items[at].value {
+                self.invalidate(at)?;
+            }
         }
         self.check_time(client, call)?;
         let connection = &mut self.state.connections[client];
@@ -327,7 +333,7 @@ impl<'r> Attempt<'r> {
         ensure(!self.state.is_paused)?;
         self.see(at, self.state.items[at].value.is_some())?;
         self.state.items[at].value = value;
-        self.invalidate(at)
+        Some(())
     }
 
     /// Each client that has cached the item must be told before its next reply. Further
