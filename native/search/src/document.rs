@@ -21,6 +21,12 @@ use crate::words;
 /// Positions between the strings of an array, so that no phrase spans two of them.
 const POSITIONS_BETWEEN_VALUES: u32 = 100;
 
+/// Set in the position of a word of a Chinese text that does not touch the word before it. A gap in
+/// the positions would also keep phrases from spanning punctuation.
+pub(crate) const DETACHED: u32 = 1 << 31;
+const _: () =
+    assert!(MAX_FIELD_VALUES * (POSITIONS_BETWEEN_VALUES as usize + 1) < DETACHED as usize);
+
 /// The value of a key.
 #[derive(Clone, Copy)]
 pub enum Source<'a> {
@@ -239,15 +245,16 @@ fn positioned_words(
     &Analyzer { definition, language }: &Analyzer<'_>,
 ) -> Result<Vec<(Vec<u8>, u32)>> {
     let marks_stems = definition.stemming(field) == Stemming::PerDocument;
+    let detached = if language.splits_characters() { DETACHED } else { 0 };
     let (mut terms, mut position) = (Vec::new(), 0);
     for text in strings {
-        let empty = (field.index_empty && text.is_empty()).then(Vec::new);
-        let words = language.words(text).map(|word| word.folded);
-        for word in words.filter(|word| !definition.stop_words.contains(word)).chain(empty) {
+        let empty = (field.index_empty && text.is_empty()).then(|| (Vec::new(), false));
+        let words = language.words_except(text, |word| definition.stop_words.contains(word));
+        for (word, touches) in words.map(|(word, touches)| (word.folded, touches)).chain(empty) {
             if let Some(stem) = marks_stems.then(|| language.indexed_stem(&word)).flatten() {
                 terms.push(([&[STEM_MARKER], &stem[..]].concat(), position));
             }
-            terms.push((word, position));
+            terms.push((word, if touches { position } else { position | detached }));
             position += 1;
             check_count(terms.len())?;
         }

@@ -116,6 +116,22 @@ impl Language {
         })
     }
 
+    /// The words of a text without stop words, each with whether it touches the previous one,
+    /// directly or through stop words.
+    pub fn words_except(
+        self,
+        text: &[u8],
+        is_stop_word: impl Fn(&[u8]) -> bool,
+    ) -> impl Iterator<Item = (Word, bool)> {
+        let mut end = None;
+        self.words(text).filter_map(move |word| {
+            let touches = end == Some(word.span.start);
+            let is_kept = !is_stop_word(&word.folded);
+            end = (is_kept || touches).then_some(word.span.end);
+            is_kept.then_some((word, touches))
+        })
+    }
+
     /// The role and the length of the first character of a text. An escaped one is a letter.
     #[inline]
     fn first_role(self, text: &[u8]) -> (Role, usize) {

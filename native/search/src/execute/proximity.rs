@@ -5,6 +5,7 @@ use roaring::RoaringBitmap;
 use super::Execution;
 use super::filter::Evidence;
 use super::terms::FieldTerm;
+use crate::document::DETACHED;
 use crate::error::Result;
 use crate::layout::DocId;
 use crate::query::Proximity;
@@ -21,7 +22,11 @@ impl Execution<'_> {
         parts.iter().zip(&mut terms).for_each(|(part, terms)| collect_terms(part, terms));
         let mut positions = vec![Vec::new(); parts.len()];
         self.retain(ids, |id| {
-            self.find_positions(id, &terms, &mut positions)?;
+            self.find_positions(id, &terms, proximity, &mut positions)?;
+            if positions.iter().enumerate().any(|(at, list)| list.is_empty() && proximity.joins(at))
+            {
+                return Ok(false);
+            }
             // A part without positions matched through a condition other than words.
             let lists = positions.iter().map(Vec::as_slice).filter(|list| !list.is_empty());
             self.is_close(&mut lists.collect::<Vec<_>>(), proximity)
@@ -31,7 +36,7 @@ impl Execution<'_> {
     /// The root of the summed squares of the distances between consecutive parts, at least 1.
     pub(super) fn spread(&self, id: DocId, parts: &[Vec<FieldTerm>]) -> Result<f64> {
         let mut positions = vec![Vec::new(); parts.len()];
-        self.find_positions(id, parts, &mut positions)?;
+        self.find_positions(id, parts, Proximity::default(), &mut positions)?;
         positions.retain(|list| !list.is_empty());
         let square = |pair: &[Vec<u64>]| {
             let distances = pair[0].iter().flat_map(|at| {
@@ -48,15 +53,18 @@ impl Execution<'_> {
         &self,
         id: DocId,
         parts: &[Vec<FieldTerm>],
+        proximity: Proximity,
         lists: &mut [Vec<u64>],
     ) -> Result<()> {
         let starts = self.field_starts(id, parts)?;
-        for (terms, positions) in parts.iter().zip(lists) {
+        for (part, (terms, positions)) in parts.iter().zip(lists).enumerate() {
+            let excluded = if proximity.joins(part) { DETACHED } else { 0 };
             positions.clear();
             for FieldTerm { field, term } in terms {
                 let Some(index) = self.index.fields[*field].terms() else { continue };
                 let start = starts.get(*field).copied().unwrap_or(0);
-                positions.extend(index.positions(id, *term).map(|at| start + u64::from(at)));
+                let found = index.positions(id, *term).filter(|at| at & excluded == 0);
+                positions.extend(found.map(|at| start + u64::from(at & !DETACHED)));
             }
             self.meter.spend(terms.len() + positions.len())?;
             positions.sort_unstable();

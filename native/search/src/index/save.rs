@@ -12,9 +12,16 @@ use crate::schema::Definition;
 
 const MAGIC: [u8; 8] = *b"FERRICFT";
 
-/// Increment this when the layout or the extraction of documents changes. An index of another
-/// version is refused, and the caller builds it again from the keys.
-const FORMAT_VERSION: u32 = 5;
+/// Raise every result of [`format_version`] when the layout or the extraction of documents
+/// changes. An index of another version is refused, and the caller builds it again from the keys.
+const FORMAT_VERSION: u32 = 6;
+
+/// Version 6 has changed only the positions in Chinese text, so other indexes need no rebuild.
+fn format_version(definition: &Definition) -> u32 {
+    let may_be_chinese =
+        definition.language.splits_characters() || definition.language_field.is_some();
+    if may_be_chinese && !definition.text_fields.is_empty() { FORMAT_VERSION } else { 5 }
+}
 
 impl Failures {
     pub(super) fn save(&self, out: &mut BlockWriter<'_>) -> io::Result<()> {
@@ -36,7 +43,7 @@ impl Index {
     pub fn save(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut out = BlockWriter::new(out);
         out.write_all(&MAGIC)?;
-        out.u32(FORMAT_VERSION)?;
+        out.u32(format_version(&self.definition))?;
         out.list(self.definition.arguments(), |out, argument| out.string(argument))?;
         self.failures.save(&mut out)?;
         self.table.save(&mut out)?;
@@ -52,7 +59,7 @@ impl Index {
     pub fn load(definition: Arc<Definition>, input: &mut dyn Read) -> io::Result<Index> {
         let mut input = BlockReader::new(input);
         ensure(input.array()? == MAGIC, "unknown format")?;
-        ensure(input.u32()? == FORMAT_VERSION, "another format version")?;
+        ensure(input.u32()? == format_version(&definition), "another format version")?;
         ensure(input.list(BlockReader::string)? == definition.arguments(), "another definition")?;
         let mut index = Index::new(definition);
         index.failures = Failures::load(&mut input)?;

@@ -9,6 +9,7 @@ use smallvec::SmallVec;
 use super::TermId;
 use super::dictionary::Dictionary;
 use crate::blocks::{BlockReader, BlockWriter, corrupt, ensure};
+use crate::document::DETACHED;
 use crate::layout::{ALLOCATION_BYTES, Column, DocId, SHARED_BYTES};
 use crate::schema::Stemming;
 
@@ -48,7 +49,12 @@ impl TermIndex {
 
     /// The position after a document's last term.
     pub fn end_position(&self, id: DocId) -> u64 {
-        self.occurrences.get(id).iter().map(|(_, at)| u64::from(*at) + 1).max().unwrap_or(0)
+        self.occurrences
+            .get(id)
+            .iter()
+            .map(|(_, at)| u64::from(*at & !DETACHED) + 1)
+            .max()
+            .unwrap_or(0)
     }
 
     /// The frequency of a document's most frequent term.
@@ -56,7 +62,7 @@ impl TermIndex {
         self.occurrences.get(id).chunk_by(|a, b| a.0 == b.0).map(<[_]>::len).max().unwrap_or(0)
     }
 
-    /// The positions of a term in a document, ascending.
+    /// The positions of a term in a document. They may have the flag [`DETACHED`].
     pub fn positions(&self, id: DocId, term: TermId) -> impl Iterator<Item = u32> {
         let all = self.occurrences.get(id);
         let from_first = &all[all.partition_point(|(other, _)| *other < term)..];

@@ -22,6 +22,15 @@ pub(super) enum Form {
     Wildcard,
 }
 
+/// A word of a phrase.
+pub(super) struct PhraseWord {
+    pub pattern: Pattern,
+    /// See [`Word::stands_alone`].
+    pub stands_alone: bool,
+    /// No space or punctuation separates it from the previous word.
+    pub touches: bool,
+}
+
 impl Parser<'_> {
     /// The clause for a text with its escapes. `None` if it has only stop words and punctuation.
     pub fn divided(&mut self, text: &[u8], form: Form) -> Result<Option<Clause>> {
@@ -63,15 +72,16 @@ impl Parser<'_> {
                 // Among characters that are words, `?` is a word and `*` is any number of them.
                 for _ in written.iter().filter(|byte| **byte == b'?') {
                     self.count_clause()?;
-                    row.push(Pattern::Wildcard(b"*".into()));
+                    let pattern = Pattern::Wildcard(b"*".into());
+                    row.push(PhraseWord { pattern, stands_alone: true, touches: true });
                 }
                 ends_row |= written.contains(&b'*');
             } else if !pattern.word().is_some_and(|word| self.is_stop_word(word)) {
-                row.push(pattern);
+                row.push(PhraseWord { pattern, stands_alone, touches: true });
             }
             if ends_row {
                 let clause = match (&row[..], form) {
-                    ([Pattern::Exact(word)], Form::Affixed { .. }) => {
+                    ([PhraseWord { pattern: Pattern::Exact(word), .. }], Form::Affixed { .. }) => {
                         Some(self.stemmed(word.clone()))
                     }
                     _ => self.in_a_row(std::mem::take(&mut row)),
@@ -84,10 +94,18 @@ impl Parser<'_> {
     }
 
     /// The phrase of these words.
-    pub fn in_a_row(&mut self, words: Vec<Pattern>) -> Option<Clause> {
-        let mut clauses: Vec<_> = words.into_iter().map(|word| self.word_clause(word)).collect();
+    pub fn in_a_row(&mut self, words: Vec<PhraseWord>) -> Option<Clause> {
+        let mut joined = 0;
+        if self.definition.divider(self.options.language).splits_characters() {
+            for (at, pair) in (1..u128::BITS).zip(words.windows(2)) {
+                let is_joined = pair[1].touches && pair.iter().all(|word| word.stands_alone);
+                joined |= u128::from(is_joined) << at;
+            }
+        }
+        let mut clauses: Vec<_> =
+            words.into_iter().map(|word| self.word_clause(word.pattern)).collect();
         if clauses.len() > 1 {
-            return Some(Clause::And(clauses, Proximity { slop: Some(0), in_order: true }));
+            return Some(Clause::And(clauses, Proximity { slop: Some(0), in_order: true, joined }));
         }
         clauses.pop()
     }

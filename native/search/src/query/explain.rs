@@ -55,13 +55,13 @@ impl Printer<'_> {
     fn clause(&mut self, clause: &Clause) {
         let one = std::slice::from_ref;
         match clause {
-            Clause::And(parts, Proximity { slop: None, in_order: false }) => {
+            Clause::And(parts, Proximity { slop: None, in_order: false, .. }) => {
                 self.parent("INTERSECT {", "", parts);
             }
-            Clause::And(parts, Proximity { slop: Some(0), in_order: true }) => {
+            Clause::And(parts, Proximity { slop: Some(0), in_order: true, .. }) => {
                 self.parent("EXACT {", "", parts);
             }
-            Clause::And(parts, Proximity { slop, in_order }) => {
+            Clause::And(parts, Proximity { slop, in_order, .. }) => {
                 let slop = slop.map_or(String::new(), |slop| format!(" $slop: {slop};"));
                 self.parent(
                     "INTERSECT {",

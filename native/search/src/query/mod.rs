@@ -59,12 +59,28 @@ pub(crate) struct Query {
 impl Query {
     /// The words and patterns that are not negated, each with the fields in which it is sought.
     pub fn sought_words(&self) -> Vec<(&[usize], &Pattern)> {
-        let (mut words, mut pending) = (Vec::new(), vec![&self.filter]);
-        while let Some(clause) = pending.pop() {
+        let rows = self.sought_rows().into_iter();
+        rows.flat_map(|(fields, row)| row.into_iter().map(move |word| (fields, word))).collect()
+    }
+
+    /// The same, with the characters of each Chinese word together.
+    pub fn sought_rows(&self) -> Vec<(&[usize], Vec<&Pattern>)> {
+        let mut words: Vec<(&[usize], Vec<&Pattern>)> = Vec::new();
+        let mut pending = vec![(&self.filter, false)];
+        while let Some((clause, is_joined)) = pending.pop() {
             match clause {
-                Clause::And(parts, _) | Clause::Or(parts) => pending.extend(parts.iter().rev()),
-                Clause::Optional(inner) | Clause::Weighted(_, inner) => pending.push(inner),
-                Clause::Word(fields, pattern) => words.push((&**fields, pattern)),
+                Clause::And(parts, proximity) => {
+                    let parts = parts.iter().enumerate().rev();
+                    pending.extend(parts.map(|(at, part)| (part, proximity.joins(at))));
+                }
+                Clause::Or(parts) => pending.extend(parts.iter().rev().map(|part| (part, false))),
+                Clause::Optional(inner) | Clause::Weighted(_, inner) => {
+                    pending.push((inner, false))
+                }
+                Clause::Word(fields, pattern) => match words.last_mut() {
+                    Some((_, row)) if is_joined => row.push(pattern),
+                    _ => words.push((&**fields, vec![pattern])),
+                },
                 _ => (),
             }
         }
@@ -114,6 +130,17 @@ pub(crate) struct Proximity {
     /// The maximum number of other words between them.
     pub slop: Option<usize>,
     pub in_order: bool,
+    /// A bit for each of a phrase's first 128 parts, set if it continues a Chinese word. Later parts
+    /// only have to be in a row.
+    pub joined: u128,
+}
+
+impl Proximity {
+    /// Whether this part must touch the one before it.
+    pub fn joins(self, part: usize) -> bool {
+        let is_phrase = self.slop == Some(0) && self.in_order;
+        is_phrase && part < u128::BITS as usize && self.joined >> part & 1 == 1
+    }
 }
 
 /// A `KNN` or `VECTOR_RANGE` clause.

@@ -203,9 +203,11 @@ impl<'a> Parser<'a> {
     pub fn both(&self, left: Option<Clause>, right: Option<Clause>) -> Option<Clause> {
         let proximity = self.options.proximity;
         match (left, right) {
-            (Some(Clause::And(mut parts, own)), Some(right)) if own == proximity => {
+            (Some(Clause::And(mut parts, own)), Some(right))
+                if Proximity { joined: 0, ..own } == proximity =>
+            {
                 parts.push(right);
-                Some(Clause::And(parts, proximity))
+                Some(Clause::And(parts, own))
             }
             (Some(left), Some(right)) => Some(Clause::And(vec![left, right], proximity)),
             (left, right) => left.or(right),

@@ -1,6 +1,6 @@
 //! Words, phrases and patterns in a query.
 
-use super::divided::Form;
+use super::divided::{Form, PhraseWord};
 use super::parse::Parser;
 use super::precedence::Token;
 use super::{Clause, Pattern};
@@ -131,7 +131,7 @@ impl<'a> Parser<'a> {
     }
 
     fn phrase_of(&mut self, text: &[u8]) -> Result<Option<Clause>> {
-        let words = self.words_of(text)?.into_iter().map(Pattern::Exact).collect();
+        let words = self.words_of(text)?;
         // A filter on a phrase of stop words must not widen the query by disappearing.
         Ok(self.in_a_row(words).or(Some(Clause::Nothing)))
     }
@@ -185,15 +185,16 @@ impl<'a> Parser<'a> {
         })
     }
 
-    fn words_of(&mut self, text: &[u8]) -> Result<Vec<Vec<u8>>> {
+    fn words_of(&mut self, text: &[u8]) -> Result<Vec<PhraseWord>> {
+        let definition = self.definition;
+        let keeps_all = self.options.keeps_stop_words;
+        let is_stop_word = |word: &[u8]| !keeps_all && definition.stop_words.contains(word);
+        let language = definition.divider(self.options.language);
         let mut words = Vec::new();
-        for word in
-            self.definition.divider(self.options.language).words(text).map(|word| word.folded)
-        {
-            if !self.is_stop_word(&word) {
-                self.count_clause()?;
-                words.push(word);
-            }
+        for (word, touches) in language.words_except(text, is_stop_word) {
+            self.count_clause()?;
+            let pattern = Pattern::Exact(word.folded);
+            words.push(PhraseWord { pattern, stands_alone: word.stands_alone, touches });
         }
         Ok(words)
     }

@@ -175,17 +175,33 @@ fn tokens(
     meter: &WorkMeter<'_>,
 ) -> Result<Vec<Token>> {
     let is_stemmed = definition.stemming(&definition.fields[field]) != Stemming::None;
-    let mut patterns = query.sought_words();
-    patterns.retain(|(fields, _)| fields.contains(&field));
-    let words = definition.divider(query.language).words(text);
-    let words = words.filter(|it| !definition.stop_words.contains(&it.folded));
-    let token = |Word { span, folded, .. }| {
-        meter.spend(1 + patterns.len())?;
+    let mut rows = query.sought_rows();
+    rows.retain(|(fields, _)| fields.contains(&field));
+    let pattern_count: usize = rows.iter().map(|(_, row)| row.len()).sum();
+    // For each row, bit n says that its first n + 1 patterns match the words up to the current one.
+    let mut prefixes = vec![0u128; rows.len()];
+    let mut tokens = Vec::new();
+    let is_stop_word = |word: &[u8]| definition.stop_words.contains(word);
+    let words = definition.divider(query.language).words_except(text, is_stop_word);
+    for (Word { span, folded, .. }, touches) in words {
+        meter.spend(1 + pattern_count)?;
         let stem = is_stemmed.then(|| query.language.indexed_stem(&folded)).flatten();
-        let matched = patterns.iter().position(|(_, it)| it.matches(&folded, stem.as_deref()));
-        Ok(Token { span, matched })
-    };
-    words.map(token).collect()
+        tokens.push(Token { span, matched: None });
+        for (number, ((_, row), prefixes)) in rows.iter().zip(&mut prefixes).enumerate() {
+            let candidates = if touches { *prefixes << 1 | 1 } else { 1 };
+            *prefixes = (0..row.len())
+                .filter(|at| {
+                    candidates >> at & 1 == 1 && row[*at].matches(&folded, stem.as_deref())
+                })
+                .fold(0, |all, at| all | 1 << at);
+            if *prefixes >> (row.len() - 1) == 1 {
+                for token in tokens.iter_mut().rev().take(row.len()) {
+                    token.matched.get_or_insert(number);
+                }
+            }
+        }
+    }
+    Ok(tokens)
 }
 
 /// The passages with the most different matches, in the order of the text and without overlaps.

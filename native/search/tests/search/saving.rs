@@ -57,3 +57,14 @@ fn value_larger_than_a_block_is_loaded_and_later_bytes_are_left() {
     assert_eq!(input, b"rest");
     assert_eq!(index.keys(&format!("@g:{{{long}}}")), ["k"]);
 }
+
+#[test]
+fn index_saved_by_release_0_4_0_is_rebuilt_only_if_it_may_have_chinese_text() {
+    let error = |language: &str, mut saved: &[u8]| {
+        let definition = definition(&format!("LANGUAGE {language} SCHEMA t TEXT")).unwrap();
+        Index::load(definition, &mut saved).err().map(|error| error.to_string())
+    };
+    assert_eq!(error("english", include_bytes!("saved-0.4.0-english.bin")), None);
+    let refusal = error("chinese", include_bytes!("saved-0.4.0-chinese.bin"));
+    assert_eq!(refusal.as_deref(), Some("invalid search data: another format version"));
+}

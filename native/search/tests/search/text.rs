@@ -203,3 +203,29 @@ fn a_greek_tag_is_found_in_either_case() {
         assert_eq!(index.keys(query), ["1", "2"], "{query}");
     }
 }
+
+#[test]
+fn a_chinese_word_spans_neither_punctuation_nor_fields_but_a_phrase_does() {
+    let documents = ["1 t 在北京", "2 t 东北，京剧", "3 t 东北 u 京剧", "4 t `北 京，南京`"];
+    let mut index = Fixture::new("LANGUAGE chinese SCHEMA t TEXT u TEXT", &documents);
+    index.reload();
+    for query in ["北京", "\"北京\"", "北京*", "%北京%", "w'北?' DIALECT 2"] {
+        assert_eq!(index.keys(query), ["1"], "{query}");
+    }
+    assert_eq!(index.keys("@t:\"东北，京剧\""), ["2"]);
+}
+
+#[test]
+fn a_stop_word_neither_divides_a_chinese_word_nor_hides_punctuation() {
+    let documents = ["1 t 我的书", "2 t 我，的书", "3 t 我的，书"];
+    let index = Fixture::new("LANGUAGE chinese STOPWORDS 1 的 SCHEMA t TEXT", &documents);
+    assert_eq!(index.keys("我的书"), ["1"]);
+}
+
+#[test]
+fn highlight_marks_the_characters_of_a_chinese_word_only_within_that_word() {
+    let index = Fixture::new("LANGUAGE chinese SCHEMA t TEXT", &["1 t 大大学学习，大，学"]);
+    for line in ["大学 HIGHLIGHT", "\"大学\" HIGHLIGHT", "大学|习题 HIGHLIGHT"] {
+        assert_eq!(index.search(line), "[:1 1 [t 大<b>大学</b>学习，大，学]]", "{line}");
+    }
+}
