@@ -29,7 +29,9 @@ impl Impact {
     /// A one-sentence explanation for users.
     pub fn explanation(self) -> &'static str {
         match self {
-            Impact::Harmless => "no records are lost; it is rebuilt when the store is opened",
+            Impact::Harmless => {
+                "no records are lost; the server's next scrub rebuilds what the store needs"
+            }
             Impact::Records => "records are lost here; restore a backup or run salvage",
             Impact::Store => "the store cannot be opened; restore a backup or run salvage",
         }
