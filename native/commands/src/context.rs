@@ -6,9 +6,9 @@ use ferric_engine::{Access, Engine, Key};
 use ferric_resp::Encoder;
 use ferric_values::Kind;
 
-use crate::consumer_polls::ConsumerPolls;
 use crate::fault::{Fault, Outcome, Rerun};
 use crate::field_expiry::FieldExpiry;
+use crate::idle_times::IdleTimes;
 use crate::limits::Limits;
 use crate::lookup_counters::LookupCounters;
 use crate::notifications::Events;
@@ -69,8 +69,8 @@ pub trait Caller {
         cursor
     }
 
-    /// The empty polls of stream consumers.
-    fn consumer_polls(&self) -> &ConsumerPolls;
+    /// The unlogged uses of stream consumers and keys.
+    fn idle_times(&self) -> &IdleTimes;
 
     /// Whether the user may run a command with these arguments and also read every key.
     fn reads_all_keys(&self, args: Args<'_>) -> bool;

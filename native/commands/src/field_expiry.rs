@@ -293,6 +293,9 @@ fn remove_expired_fields(
     }
     let now_ms = access.now_ms();
     let key = access.key(database, slot::shard_of(key, shards), key);
+    if access.postpones_expiry(&key) {
+        return Ok(Some(now_ms + RETRY_MS));
+    }
     let mut locked = access.acquire(&key)?;
     if locked.is_expiry_held() {
         return Err(Fault::Rerun(Rerun::Contended));

@@ -4,13 +4,13 @@
 //! servers, connections or users. A command reaches its caller only through the trait [`Caller`].
 
 pub mod arguments;
-pub mod consumer_polls;
 pub mod context;
 pub mod database_set;
 pub mod eviction;
 pub mod families;
 pub mod fault;
 pub mod field_expiry;
+pub mod idle_times;
 pub mod limits;
 pub mod lookup_counters;
 pub mod notifications;

@@ -65,6 +65,18 @@ pub trait Observer: Send + Sync {
         false
     }
 
+    /// Whether keys are moving between this store and another, of which only one may report each
+    /// expiry. Expired keys then get tombstones, as for [`Observer::repeats_log`].
+    fn shares_expiry(&self) -> bool {
+        false
+    }
+
+    /// Whether the key of this name must stay although it has expired, because it is undecided which
+    /// store reports that. Implies [`Observer::shares_expiry`]. Called under its shard's lock.
+    fn postpones_expiry(&self, _key: &[u8]) -> bool {
+        false
+    }
+
     /// Called by [`Engine::close`](crate::Engine::close) once the store takes no more writes, with
     /// nothing locked. The log can still be read, and the call may wait for the disk.
     fn closing(&self) {}

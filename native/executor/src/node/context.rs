@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use ferric_commands::consumer_polls::ConsumerPolls;
 use ferric_commands::context::KeyFilter;
+use ferric_commands::idle_times::IdleTimes;
 use ferric_commands::slot::slot_of;
 use ferric_commands::streaming::Continuation;
 use ferric_commands::table::CommandEntry;
@@ -98,8 +98,8 @@ impl Caller for Invocation<'_> {
         if ferric_sharding::ScanCursor::spans_groups(cursor) && has_moves() { 0 } else { cursor }
     }
 
-    fn consumer_polls(&self) -> &ConsumerPolls {
-        &self.server.node.consumer_polls
+    fn idle_times(&self) -> &IdleTimes {
+        &self.server.node.idle_times
     }
 
     fn reads_all_keys(&self, args: Args<'_>) -> bool {

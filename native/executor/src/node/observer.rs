@@ -77,6 +77,8 @@ impl KeyspaceObserver {
             && self.field_expiry.scan_some(access, layout)
             && time::since(began) < FIELD_SCAN_TIME
         {}
+        // The pause of a move waits for the holders of routes, and so for these events.
+        let _routes = self.shares_expiry().then(|| self.groups.routes.load_full());
         if self.announces_writes() {
             access.hide_writes();
         }
@@ -225,6 +227,14 @@ impl Observer for KeyspaceObserver {
 
     fn is_mirrored(&self, key: &[u8]) -> bool {
         self.groups.is_incoming(key)
+    }
+
+    fn shares_expiry(&self) -> bool {
+        self.groups.shares_expiry(self.config.events())
+    }
+
+    fn postpones_expiry(&self, key: &[u8]) -> bool {
+        self.groups.postpones_expiry(self.config.events(), key)
     }
 
     fn closing(&self) {

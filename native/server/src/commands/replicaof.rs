@@ -178,6 +178,7 @@ fn take_over(ctx: &mut Context<'_, '_>, is_forced: bool) -> Outcome {
         standby.map_or(Ok(()), |position| check_promotion(&position, evicts))?;
     }
     keys.write(&mut locked, None)?;
+    server.node.idle_times.begin_serving(server.engine().clock_ms());
     server.engine().set_has_source(false);
     server.node.migration.publish(None);
     drop(locked);

@@ -64,6 +64,7 @@ pub fn open(mut engine: Options, options: ServerOptions) -> Result<Server, OpenE
     let (engine, search) = open_engine(engine, &observer, &files.0, seams.run_indexer)?;
     let node = Node::new(observer, acl, disabled, files, archiving, seams);
     let server = Server::new(Arc::new(node), engine, Opening::new(0, Some(search)));
+    server.node.idle_times.begin_serving(server.engine().clock_ms());
     let recovered = recover(server.config(), server.engine()).map_err(OpenError::Config)?;
     server.restore_functions()?;
     recovered.finish(server.acl().file()).map_err(OpenError::Config)?;
@@ -90,6 +91,7 @@ pub fn open(mut engine: Options, options: ServerOptions) -> Result<Server, OpenE
 /// The function libraries, the group's slots, or the users and settings cannot be loaded.
 pub fn begin_leading(server: &Server) -> Result<(), String> {
     server.opening().has_led.store(true, SeqCst);
+    server.node.idle_times.begin_serving(server.engine().clock_ms());
     let catalog =
         lead_group(server).and(lead_catalog(server)).and(copy_catalog_after_outage(server));
     server.field_expiry().request_scan();

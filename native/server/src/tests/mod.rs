@@ -12,6 +12,7 @@ pub(crate) mod global_locks;
 mod held_keys;
 mod histories;
 mod housekeeping;
+mod idle_times;
 mod listeners;
 mod many_shards;
 mod message_order;

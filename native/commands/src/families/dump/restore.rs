@@ -114,6 +114,7 @@ pub(super) fn restore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         _ => ttl.wrapping_add_unsigned(ctx.now_ms()),
     };
     let gone = expiry != 0 && u64::try_from(expiry).is_ok_and(|expiry| expiry <= now) || expiry < 0;
+    let now_ms = ctx.now_ms();
     let mut locked = ctx.access.acquire(&key)?;
     if !options.replace && locked.exists(&key)? {
         return Err(BUSY_KEY);
@@ -124,11 +125,13 @@ pub(super) fn restore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     commit(&mut locked, &[(key, change)])?;
     if let Some(used) = options.used.filter(|_| !gone) {
         locked.set_use(&key, used);
+        ctx.caller.idle_times().note_given_idle_time(&key, now_ms);
     }
     if !gone {
         ctx.events.note(Class::Generic, "restore", &key);
     }
     if let Some(meta) = meta {
+        ctx.caller.idle_times().note_polled_elsewhere(&key, meta, now_ms);
         ctx.field_expiry.note_value(&key, meta);
     }
     Ok(())

@@ -44,6 +44,7 @@ pub fn copy(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         ctx.events.note(Class::New, "new", &target);
     }
     ctx.events.note(Class::Generic, "copy_to", &target);
+    ctx.caller.idle_times().note_copy(&source, &target, meta);
     ctx.field_expiry.note_value(&target, meta);
     Ok(())
 }

@@ -118,7 +118,8 @@ fn idletime(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
              switching between policies at runtime LRU and LFU data will take some time to adjust.",
         ));
     }
-    ctx.reply.integer(i64::from(seconds));
+    let max_seconds = ctx.caller.idle_times().max_idle_seconds(&ctx.key(args[2]), ctx.now_ms());
+    ctx.reply.integer(max_seconds.min(seconds.into()) as i64);
     Ok(())
 }
 

@@ -7,6 +7,7 @@ use super::copy::parse_database;
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome};
 use crate::field_expiry::FieldExpiry;
+use crate::idle_times::IdleTimes;
 use crate::notifications::{Class, Events};
 use crate::stored::Lookup;
 
@@ -22,7 +23,7 @@ pub fn rename(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if source.bytes == target.bytes {
         return Ok(());
     }
-    relocate(ctx.field_expiry, &lookup, &mut locked, source, target)?;
+    relocate(ctx.field_expiry, ctx.caller.idle_times(), &lookup, &mut locked, source, target)?;
     note(ctx.events, [("rename_from", &source), ("rename_to", &target)]);
     Ok(())
 }
@@ -41,7 +42,7 @@ pub fn renamenx(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         return Ok(());
     }
     ctx.reply.integer(1);
-    relocate(ctx.field_expiry, &lookup, &mut locked, source, target)?;
+    relocate(ctx.field_expiry, ctx.caller.idle_times(), &lookup, &mut locked, source, target)?;
     note(ctx.events, [("rename_from", &source), ("rename_to", &target)]);
     Ok(())
 }
@@ -65,7 +66,7 @@ pub fn move_key(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         return Ok(());
     }
     ctx.reply.integer(1);
-    relocate(ctx.field_expiry, &lookup, &mut locked, source, target)?;
+    relocate(ctx.field_expiry, ctx.caller.idle_times(), &lookup, &mut locked, source, target)?;
     note(ctx.events, [("move_from", &source), ("move_to", &target)]);
     Ok(())
 }
@@ -81,12 +82,14 @@ const NO_SUCH_KEY: Fault = Fault::error("ERR no such key");
 /// Puts the source's value, with its expiry, at the target, and deletes the source.
 fn relocate(
     field_expiry: &FieldExpiry,
+    idle_times: &IdleTimes,
     lookup: &Lookup<'_>,
     locked: &mut Locked<'_, '_>,
     source: Key<'_>,
     target: Key<'_>,
 ) -> Outcome {
     let value_info = locked.value_info(&source)?.ok_or(NO_SUCH_KEY)?;
+    idle_times.note_copy(&source, &target, value_info.meta);
     locked.share_pages(&source, &target)?;
     if locked.share(&source, &target, value_info.meta, Source::Deleted)? {
         field_expiry.note_value(&target, value_info.meta);

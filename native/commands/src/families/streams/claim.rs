@@ -120,7 +120,7 @@ fn run(
         decide(&mut claim, ctx.reply)?;
         let known = group.named(args[3]);
         if let Some(known) = known.filter(|_| counts_polls) {
-            ctx.caller.consumer_polls().note(&key, args[2], known, now_ms);
+            ctx.caller.idle_times().note_poll(&key, args[2], known, now_ms);
         }
         let is_new =
             known.is_none() && (counts_polls || claim.changed.values().any(Option::is_some));

@@ -1,6 +1,6 @@
 //! XINFO.
 
-use ferric_engine::{Malformed, PageSource, Paged};
+use ferric_engine::{Key, Malformed, PageSource, Paged};
 use ferric_resp::Encoder;
 use ferric_values::Collection;
 use ferric_values::pattern::is_option;
@@ -19,6 +19,7 @@ use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
 use crate::families;
 use crate::fault::{Fault, Outcome};
+use crate::idle_times::IdleTimes;
 use crate::stored::{Lookup, MAX_KEYS};
 
 const HELP: &[&str] = &[
@@ -35,9 +36,6 @@ pub fn help(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     families::help(ctx.reply, "XINFO", HELP)
 }
 
-/// When a consumer of the named group last asked for entries, in Unix milliseconds.
-type SeenTime<'s> = &'s dyn Fn(&[u8], &Consumer) -> u64;
-
 /// Calls `describe` to reply about the stream in `args`.
 fn about(
     ctx: &mut Context<'_, '_>,
@@ -47,29 +45,32 @@ fn about(
         &Stream,
         &mut Budget<'_>,
         &mut dyn PageSource,
-        SeenTime<'_>,
+        (&IdleTimes, &Key<'_>),
     ) -> Outcome,
 ) -> Outcome {
     let (key, lookup, mut budget) = (ctx.key(args[2]), Lookup::new(ctx), Budget::new(ctx));
     let Context { access, reply, caller, .. } = ctx;
-    let seen_ms = |group: &[u8], it: &Consumer| caller.consumer_polls().seen_ms(&key, group, it);
     lookup.view_paged_as::<Stream, _>(access, &key, |held, pages| {
         let held = held.ok_or(Fault::error("ERR no such key"))?;
-        describe(reply, &*held.view.to_stream()?, &mut budget, pages, &seen_ms)
+        describe(reply, &*held.view.to_stream()?, &mut budget, pages, (caller.idle_times(), &key))
     })
 }
 
 /// `XINFO CONSUMERS key group`
 pub fn consumers(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let now_ms = ctx.now_ms();
-    about(ctx, args, |reply, stream, budget, _, seen_ms| {
+    about(ctx, args, |reply, stream, budget, _, (times, key)| {
         let group = stream.group(args[3]).ok_or_else(|| no_group_at_key(args[2], args[3]))?;
         reply.array(group.consumer_count());
         for consumer in group.consumers() {
             reply.map(4);
             put_name(reply, &consumer.name);
             put_number(reply, "pending", consumer.pending_count() as i64);
-            put_number(reply, "idle", since(now_ms, seen_ms(args[3], consumer)).max(0));
+            put_number(
+                reply,
+                "idle",
+                since(now_ms, times.idle_since_ms(key, args[3], consumer)).max(0),
+            );
             let inactive = active_ms(consumer).map_or(-1, |time| since(now_ms, time).max(0));
             put_number(reply, "inactive", inactive);
             budget.spend(reply)?;
@@ -100,7 +101,7 @@ pub fn stream(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (lookup, now_ms) = (Lookup::new(ctx), ctx.now_ms());
     let as_redis_8 = ctx.limits.redis_version() == RedisVersion::V8_8;
     let unused = as_redis_8.then(|| Idempotence::new(Recorder::new(ctx).defaults));
-    about(ctx, args, |reply, stream, budget, pages, seen_ms| {
+    about(ctx, args, |reply, stream, budget, pages, (times, key)| {
         if stream.footprint().slices > 0 {
             // Counting the nodes of the radix tree visits each of them.
             lookup.bound(stream.view().span_count(), MAX_KEYS)?;
@@ -133,7 +134,7 @@ pub fn stream(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             if let Some(count) = released {
                 put_number(reply, "nacked-count", count as i64);
             }
-            put_group(reply, (group, pages), |it| seen_ms(name, it), count, budget)?;
+            put_group(reply, (group, pages), |it| times.seen_ms(key, name, it), count, budget)?;
         }
         Ok(())
     })

@@ -91,7 +91,7 @@ pub fn xreadgroup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             let known = stream.group(name).and_then(|group| group.named(consumer));
             if delta.is_empty() && (counts_polls || matches!(after[at], Start::Pending(_))) {
                 match known {
-                    Some(known) => ctx.caller.consumer_polls().note(key, name, known, now_ms),
+                    Some(known) => ctx.caller.idle_times().note_poll(key, name, known, now_ms),
                     // The consumer was deleted while it waited.
                     None if ctx.caller.has_waited() => {}
                     None => {

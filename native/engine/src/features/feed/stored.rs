@@ -72,6 +72,8 @@ impl Reader<'_> {
                     None => Stored::Nothing,
                 }));
             }
+            // It has expired here, and another store may have its own record of that name.
+            RESERVED if is_unchanged && header.kind == Kind::Delete => None,
             RESERVED => Some(core.reserved_space()),
             generation => spaces::space_of(&self.position.spaces, generation),
         };

@@ -89,6 +89,7 @@ pub(crate) fn sweep_table(
                 (None, None) => name().map(|name| (&*name.key, name.meta.end())),
             };
             match named {
+                Some((key, _)) if !is_exact && core.postpones_expiry(number, key) => return true,
                 Some((key, end)) => {
                     match logs_keys.then(|| core.log_expired((part, space.id), key, &guard)) {
                         Some(Err(WriteError::Busy)) if !is_exact => return true,

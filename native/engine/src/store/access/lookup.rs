@@ -212,7 +212,8 @@ impl<'e> Locked<'_, 'e> {
     fn expire(&mut self, key: &Key<'_>, found: &Found) {
         let (core, end) = (self.access.core, found.meta.end());
         // On a follower, later frames may still change the key: the leader's clock decides.
-        let logged = if self.access.is_expiry_held() || core.log.follows() {
+        let is_kept = self.access.is_expiry_held() || self.access.postpones_expiry(key);
+        let logged = if is_kept || core.log.follows() {
             None
         } else if end.is_over(core.expiry_limit_ms()) {
             let guard = &self.access.guard;

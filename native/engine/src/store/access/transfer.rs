@@ -80,7 +80,21 @@ impl Drop for PageImport {
     }
 }
 
+impl Core {
+    /// See [`crate::Observer::postpones_expiry`].
+    pub(crate) fn postpones_expiry(&self, space: usize, name: &[u8]) -> bool {
+        space < usize::from(self.reserved_space())
+            && !self.log.follows()
+            && self.expiry.observer().postpones_expiry(name)
+    }
+}
+
 impl Access<'_> {
+    /// See [`crate::Observer::postpones_expiry`].
+    pub fn postpones_expiry(&self, key: &Key<'_>) -> bool {
+        self.core.postpones_expiry(key.space.into(), key.bytes)
+    }
+
     /// Whether another store maintains this key.
     pub fn is_mirrored(&self, name: &[u8]) -> bool {
         self.core.is_mirrored(name)

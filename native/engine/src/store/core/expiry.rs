@@ -93,7 +93,8 @@ impl Core {
 
     /// Whether expired keys get tombstones; see [`Observer::repeats_log`].
     pub(crate) fn logs_expired_keys(&self) -> bool {
-        !self.log.follows() && self.expiry.observer().repeats_log()
+        let observer = self.expiry.observer();
+        !self.log.follows() && (observer.repeats_log() || observer.shares_expiry())
     }
 
     /// Logs the tombstone of an expired key, which the change feed skips, and returns the position

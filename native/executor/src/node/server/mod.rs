@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
-use ferric_commands::consumer_polls::ConsumerPolls;
 use ferric_commands::field_expiry::FieldExpiry;
+use ferric_commands::idle_times::IdleTimes;
 use ferric_engine::{Engine, OpenError};
 use ferric_runtime::random::{HashKeys, random_u64};
 use ferric_runtime::time;
@@ -76,7 +76,7 @@ pub struct Node {
     pub mesh: Arc<Mesh>,
     pub watches: Arc<Watches>,
     pub blocked: Arc<Blocked>,
-    pub(crate) consumer_polls: ConsumerPolls,
+    pub idle_times: IdleTimes,
     acl: Arc<Acl>,
     disabled: Option<CommandSet>,
     stats: Stats,
@@ -132,7 +132,7 @@ impl Node {
             disabled,
             watches,
             blocked,
-            consumer_polls: ConsumerPolls::default(),
+            idle_times: IdleTimes::default(),
             stats: Stats::new(),
             uncommitted: Arc::default(),
             settings,

@@ -2,6 +2,7 @@
 
 use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_commands::context::KeyFilter;
+use ferric_commands::idle_times::Part;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
@@ -46,6 +47,8 @@ fn swapdb(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         ));
     }
     if first != second {
+        let swapped = [first, second].map(Part::Database);
+        ctx.caller.server.node.idle_times.note_arrival(swapped, ctx.now_ms());
         ctx.access.keep_until_reported();
         ctx.access.swap(first, second)?;
         ctx.events.note_rearranged();

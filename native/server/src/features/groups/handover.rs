@@ -1,19 +1,24 @@
 //! The moment at which a move's slots change their owner: the pause and the handover on the source,
 //! and taking the slots on the target.
 
+use ferric_commands::idle_times::Part;
+use ferric_runtime::time;
 use ferric_sharding::{Cause, Change, GroupId, MoveChange, MoveId, Record, Seal, SlotSet};
 
-use super::record::{commit_record_with, freeze, refresh_record};
+use super::record::{FREEZE_TIMEOUT, commit_record_with, freeze, refresh_record};
 use crate::base::clock::steady_ms;
 use crate::node::catalog::explain;
 use crate::node::groups::change_routes;
 use crate::node::server::Server;
 use crate::state::feed::handovers::{self, Handover};
 
-/// Holds the commands for these slots. Returns false if a command that began earlier still runs.
+/// Holds the commands for these slots. Returns false if a command or an expiry that began earlier
+/// still runs.
 pub(super) fn pause_slots(server: &Server, slots: &SlotSet) -> bool {
     let _changing = server.groups().changing.lock();
     freeze(server, |knowledge| knowledge.paused = Some(slots.clone()))
+        && (!server.groups().shares_expiry(server.config().events())
+            || server.engine().await_expiry(time::now() + FREEZE_TIMEOUT))
 }
 
 /// The caller holds `changing`.
@@ -53,6 +58,8 @@ pub(super) fn take_slots(
     let incoming = before.incoming.as_ref().ok_or("no move is in progress")?;
     // Only readers of the feed have to wait, so that none passes the position of the event.
     change_routes(server, |sources| sources.knowledge.paused.replace(SlotSet::default()).is_none());
+    let arrived = (0..ferric_sharding::SLOTS).filter(|slot| incoming.slots.contains(*slot));
+    server.node.idle_times.note_arrival(arrived.map(Part::Slot), server.engine().clock_ms());
     let groups = (incoming.source, before.id);
     let record = commit(server, before, after, incoming.id, groups, &incoming.slots, Vec::new());
     resume_slots(server);

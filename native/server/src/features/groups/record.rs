@@ -19,7 +19,7 @@ use crate::state::feed::handovers;
 use crate::state::groups::stored::KEY;
 
 /// How long the moving slots wait for running commands, before the freeze is put off.
-const FREEZE_TIMEOUT: Duration = Duration::from_millis(200);
+pub(super) const FREEZE_TIMEOUT: Duration = Duration::from_millis(200);
 const POLL_INTERVAL: Duration = Duration::from_micros(200);
 
 const UNREADABLE: Fault = Fault::error("ERR the record of this group's slots is corrupt");

@@ -2,6 +2,8 @@
 
 use ferric_commands::slot::{shard_of, slot_of};
 use ferric_engine::Op;
+use ferric_runtime::sim::probe::is_broken;
+use ferric_runtime::time;
 use ferric_sharding::{Change, SlotSet, Trim};
 
 use super::record::{change_group, group_record, stored_group_record};
@@ -38,6 +40,11 @@ pub fn trim_group(server: &Server) -> Result<u64, String> {
         }
     }
     let is_done = trim.database >= server.databases();
+    if is_done {
+        // Events of other groups' keys are hidden only until then. The scan has passed all shards,
+        // so no such key is still being removed.
+        _ = server.engine().await_expiry(time::now());
+    }
     change_group(server, Change::Trimmed((!is_done).then_some(trim)))?;
     if is_done {
         log::info!("deleted the {} keys that belong to other groups", trim.deleted);
@@ -51,6 +58,8 @@ pub(super) fn trim_batch(server: &Server, slots: &SlotSet, trim: Trim) -> Result
     let trimmed = server.with_access(|access| {
         access.set_blocking(true);
         access.set_adds_data(false);
+        // An expired key that stayed would be reported here too, once the trim has ended.
+        access.set_replaying(!is_broken("a trim skips expired keys"));
         let mut names = Vec::new();
         let next = access.scan_names(database, cursor, budget, &mut |name, _| {
             names.extend((!slots.contains(slot_of(name))).then(|| name.to_vec()));

@@ -1,5 +1,6 @@
 //! A node's knowledge of the groups of its cluster. See `node::groups`.
 
+pub mod expiry;
 pub mod listing;
 mod load;
 pub mod routes;
@@ -36,6 +37,8 @@ pub struct Groups {
     pub load: SlotLoad,
     /// The bytes of pages that a move has stored ahead of their key.
     pub arriving_page_bytes: AtomicU64,
+    /// The source of the incoming move does not send the removals of its expired keys.
+    pub expires_incoming_keys: AtomicBool,
     /// On a single server: the group that its store comes from, and its slots.
     pub alone: std::sync::OnceLock<(GroupId, SlotSet)>,
 }
@@ -87,6 +90,7 @@ impl Default for Groups {
             violations: Violations::default(),
             load: SlotLoad::default(),
             arriving_page_bytes: AtomicU64::new(0),
+            expires_incoming_keys: AtomicBool::new(false),
             alone: std::sync::OnceLock::new(),
         }
     }

@@ -13,6 +13,7 @@ use ferric_engine::feed::{FeedError, Position, Stored};
 use ferric_engine::{Access, Exported, LargeValue, Lsn};
 use ferric_fields::{Reader, Writer};
 use ferric_runtime::random::{HashMap, HashSet};
+use ferric_runtime::sim::probe::is_broken;
 use ferric_runtime::{thread, time};
 use ferric_sharding::{Batch, CopyError, Move, SlotSet, Stage};
 
@@ -24,6 +25,7 @@ use crate::node::context::{Fault, Rerun};
 use crate::node::server::Server;
 use crate::state::export::summary::key_name;
 use crate::state::feed::consumers;
+use crate::state::groups::expiry::has_expiry_events;
 use crate::state::search::definitions;
 
 /// The keys that are scanned, and fetched from disk, together.
@@ -72,6 +74,8 @@ struct Target {
     follows_flushes: bool,
     /// No command reaches the new group of a split, so it gets changes of search indexes from here.
     is_new_group: bool,
+    /// It has been told to keep expired keys until their removals arrive.
+    awaits_expiry: bool,
     /// The names of the feed's consumers that it has been told of.
     consumers: HashSet<Vec<u8>>,
 }
@@ -188,7 +192,12 @@ impl Export {
             checkpoint,
             queue: VecDeque::new(),
             large: None,
-            target: Target { follows_flushes, is_new_group, consumers: HashSet::default() },
+            target: Target {
+                follows_flushes,
+                is_new_group,
+                awaits_expiry: false,
+                consumers: HashSet::default(),
+            },
             phase: Phase::Scanning { credit_bytes: 0 },
             tracked: HashMap::default(),
             run: PageRun::default(),
@@ -334,6 +343,10 @@ impl Export {
 
     /// Prepares about `max_bytes` of operations. Returns whether that has included a round of the log.
     fn fill(&mut self, server: &Server, max_bytes: usize) -> Result<bool, CopyError> {
+        let sends_expiry = has_expiry_events(server.config().events());
+        if std::mem::replace(&mut self.target.awaits_expiry, sends_expiry) != sends_expiry {
+            Operation::SendsExpiry(sends_expiry).write(&mut self.out);
+        }
         let (began, mut has_read_log) = (time::now(), false);
         while self.unsent_bytes() < max_bytes && time::since(began) < MAX_BATCH_TIME {
             let (before, is_scanning) = (self.unsent_bytes(), self.is_scanning());
@@ -373,11 +386,19 @@ impl Export {
         Operation::Flush(FlushStep::Rescan(space)).write(&mut self.out);
     }
 
+    /// An expired key that has yet to be reported is sent too, because the handover may come first.
+    fn include_expired(&self, access: &mut Access<'_>, is_reserved: bool) {
+        if self.target.awaits_expiry && !is_broken("a move skips expired keys") {
+            access.set_replaying(!is_reserved || !access.is_clock_steady());
+        }
+    }
+
     fn scan(&mut self, server: &Server) -> Result<(), String> {
         let Export { checkpoint: Checkpoint { unscanned, cursor, .. }, slots, .. } = &*self;
         let Some(&space) = unscanned.front() else { return Ok(()) };
         let reserved_space = server.engine().reserved_space();
         let (next, names) = with_patience(server, |access| {
+            self.include_expired(access, space == reserved_space);
             let mut names = Vec::new();
             let next = access.scan_names(space, *cursor, STEP_KEYS, &mut |key, _| {
                 names.extend(
@@ -536,6 +557,7 @@ impl Export {
         let is_reserved = *space == engine.reserved_space();
         let tuning = &server.config().options().tuning;
         let max_small_bytes = if is_reserved { usize::MAX } else { tuning.max_untracked_bytes };
+        self.include_expired(access, is_reserved);
         let exported = engine.export_value(&mut access.acquire(&key)?, &key, max_small_bytes)?;
         if matches!(exported, Exported::Converting) {
             return Ok(true);

@@ -50,6 +50,8 @@ pub(super) struct Import {
     leadership: u64,
     slots: SlotSet,
     flushes: Flushes,
+    /// See [`Operation::SendsExpiry`].
+    awaits_expiry: bool,
     progress: Progress,
     /// The beginning of an operation that a batch has cut off.
     tail: Vec<u8>,
@@ -110,6 +112,7 @@ impl Import {
             leadership,
             slots: incoming.slots.clone(),
             flushes: Flushes::since(progress.flush_count),
+            awaits_expiry: false,
             progress,
             tail,
             pages: None,
@@ -218,6 +221,12 @@ impl Import {
         let mut rest = &bytes[..];
         let operations: Vec<_> = std::iter::from_fn(|| Operation::take(&mut rest)).collect();
         self.check_slots(server, &operations)?;
+        for operation in &operations {
+            if let Operation::SendsExpiry(sends) = *operation {
+                self.awaits_expiry = sends;
+            }
+        }
+        server.groups().expires_incoming_keys.store(!self.awaits_expiry, Relaxed);
         admit(server, self.progress.id.number, self.demand(server, &operations)?)?;
         let (mut done, mut rejected) = (0, Vec::new());
         while done < operations.len() {
@@ -265,7 +274,7 @@ impl Import {
             }
             Operation::Delete { space, key } => {
                 let key = key_of(access, space, key)?;
-                access.acquire(&key)?.delete(&key)?;
+                delete_even_if_expired(access, &key)?;
                 self.note_current(&key);
             }
             Operation::BeginPages { key, family } => {
@@ -313,7 +322,7 @@ impl Import {
                 }
             }
             Operation::Flush(step) => self.flushes.apply(server, step),
-            Operation::Checkpoint(_) => {}
+            Operation::Checkpoint(_) | Operation::SendsExpiry(_) => {}
             Operation::SearchIndexes(stored) => adopt_search_indexes(server, access, stored)?,
             Operation::Consumer { name, user } => self.consumers.push((name.into(), user.into())),
         }
@@ -367,6 +376,14 @@ impl Import {
 }
 
 const OUT_OF_ORDER: Fault = Fault::error("ERR the pages of a value have arrived out of order");
+
+fn delete_even_if_expired(access: &mut Access<'_>, key: &Key<'_>) -> Outcome {
+    let was_replaying = access.expiry_clock_ms() == 0;
+    access.set_replaying(true);
+    let deleted = access.acquire(key).map(|mut locked| locked.delete(key));
+    access.set_replaying(was_replaying);
+    Ok(deleted??)
+}
 
 fn leading_pages<'a>(operations: &[Operation<'a>]) -> Vec<NumberedPage<'a>> {
     let mut bytes = 0;

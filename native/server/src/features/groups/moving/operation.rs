@@ -7,6 +7,10 @@ use ferric_fields::{Reader, Writer};
 /// In place of a key space, it begins fields that release 0.3.0 lacks.
 pub(super) const NO_SPACE: u64 = u64::MAX;
 
+/// [`Operation::SendsExpiry`] is written as an [`Operation::Forget`] in this key space. No store has
+/// it, so releases up to 0.4.0 ignore the operation.
+const EXPIRY_SPACE: u16 = u16::MAX;
+
 /// A key with its key space.
 pub(super) type Name = (u16, Box<[u8]>);
 
@@ -62,6 +66,8 @@ pub(super) enum Operation<'a> {
     },
     /// Only for a target that has said that it follows flushes.
     Flush(FlushStep),
+    /// Whether the source sends the removals of expired keys from now on. A session begins without.
+    SendsExpiry(bool),
 }
 
 /// See [`super::flushes`].
@@ -117,6 +123,9 @@ impl<'a> Operation<'a> {
                 out.list(pages, |out, (number, page)| _ = out.number(*number).bytes(page))
             }
             Operation::Forget { space, key } => write_head(out, 7, *space, none).bytes(key),
+            Operation::SendsExpiry(sends) => {
+                write_head(out, 7, EXPIRY_SPACE, none).bytes([u8::from(*sends)])
+            }
             Operation::Checkpoint(bytes) => write_head(out, 8, 0, none).bytes(bytes),
             Operation::SearchIndexes(bytes) => write_head(out, 9, 0, none).bytes(bytes),
             Operation::Consumer { name, user } => {
@@ -152,6 +161,7 @@ impl<'a> Operation<'a> {
                 family: input.number()?,
                 pages: input.list(|input| Some((input.number()?, input.bytes()?)))?,
             },
+            7 if space == EXPIRY_SPACE => Operation::SendsExpiry(input.bytes()? == [1]),
             7 => Operation::Forget { space, key: input.bytes()? },
             8 => Operation::Checkpoint(input.bytes()?),
             9 => Operation::SearchIndexes(input.bytes()?),

@@ -2,6 +2,7 @@
 
 mod capacity;
 mod endings;
+mod expiry;
 mod sizes;
 mod splits;
 
@@ -634,4 +635,18 @@ fn a_batch_with_a_key_outside_the_move_is_refused_whole() {
         assert!(format!("{refusal:?}").contains("only keys of its slots"), "{refusal:?}");
         assert_eq!(target.engine().enter(0).len(0), 0);
     }
+}
+
+#[test]
+fn a_consumer_that_has_polled_the_source_is_not_idle_on_the_target() {
+    ferric_runtime::sim::run(1, || {
+        let mut pair = Pair::new();
+        pair.stores[0].write("XGROUP CREATE {a} g $ MKSTREAM; XGROUP CREATECONSUMER {a} g c");
+        ferric_runtime::thread::sleep(Duration::from_secs(5));
+        pair.stores[0].write("XREADGROUP GROUP g c STREAMS {a} 0");
+        pair.begin(0);
+        pair.finish(0, |_| {});
+        let consumers = pair.stores[1].ask("XINFO CONSUMERS {a} g");
+        assert!(matches!(items(&items(&consumers)[0])[5], Value::Integer(..1000)), "{consumers:?}");
+    });
 }

@@ -7,7 +7,7 @@ use crate::testing::{encode, local_peer};
 
 const ID: u64 = 7;
 
-fn begin_split(source: Store) -> Pair {
+pub(super) fn begin_split(source: Store) -> Pair {
     plan_split(&source.server, ID, UPPER);
     let disk = new_group_disk(&source.server, ID, "store");
     Pair::of([source, open(disk, 1)])
