@@ -12,14 +12,12 @@ impl Engine {
         ExpiryHold::new(&self.core().log)
     }
 
-    /// Waits for the removals of expired keys that are under way, and reports them. False if a
+    /// Waits for the removals of expired keys that are under way, and their reports. False if a
     /// shard is still locked at `deadline`.
     #[must_use]
     pub fn await_expiry(&self, deadline: std::time::Instant) -> bool {
         let shards = self.core().keyspace.shards();
-        let have_ended = shards.iter().all(|shard| shard.try_read_until(deadline).is_some());
-        self.core().notify_expired();
-        have_ended
+        shards.iter().all(|shard| shard.try_read_until(deadline).is_some())
     }
 
     /// Whether the store has the record [`SOURCE_KEY`].

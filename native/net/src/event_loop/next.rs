@@ -56,6 +56,12 @@ impl EventLoop {
         if connection.ending && matches!(next, Next::Read | Next::Control(Control::Block(_))) {
             return self.finish(key);
         }
+        if connection.orphan.is_some()
+            && connection.session.as_ref().is_some_and(|it| it.is_paused())
+        {
+            // Others must not share a delay that is meant for this client, as after a failed login.
+            connection.orphan = None;
+        }
         let after = |ms| Instant::now().checked_add(Duration::from_millis(ms));
         connection.state = match next {
             Next::Read if connection.mail => State::Runnable,

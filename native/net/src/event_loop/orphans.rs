@@ -10,8 +10,9 @@ impl EventLoop {
     /// Makes later commands wait for the remaining writes of a connection that has been closed.
     pub(super) fn keep_place(&mut self, key: ConnectionKey) {
         let Some(connection) = find(&mut self.connections, key) else { return };
-        // In these states its input runs at once, or never.
+        // In these states its input runs at once, never, or after a delay of its own.
         if matches!(connection.state, State::Open | State::Blocked(_) | State::Closing)
+            || connection.session.as_ref().is_some_and(|session| session.is_paused())
             || std::mem::replace(&mut connection.has_kept_place, true)
         {
             return;

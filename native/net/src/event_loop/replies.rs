@@ -50,6 +50,9 @@ impl EventLoop {
         }
         connection.held.push(wait, std::mem::take(replies));
         connection.state = State::Held;
+        if connection.stream.hung_up {
+            self.keep_place(key);
+        }
         if !durable {
             self.held.push((wait, key));
         }

@@ -13,6 +13,7 @@ use crate::base::control::Control;
 use crate::base::errors::OwnError;
 use crate::base::progress::Next;
 use crate::execution::async_databases::stays_async;
+use crate::execution::order::take_earlier_mail;
 use crate::execution::run::{ExecutionEnv, run_each};
 use crate::node::context::{Args, Fault, Invocation, Outcome, Rerun};
 use crate::state::refusal::{self, Refusal};
@@ -135,6 +136,13 @@ impl<'c> Batch<'c> {
             }
             if tracks {
                 self.session.end_caching_choice(entry);
+                // A listing or search locks no key, and registers none.
+                if entry.has(Flag::Readonly)
+                    && entry.command.keys.is_empty()
+                    && self.session.takes_pushes()
+                {
+                    take_earlier_mail(self.server, self.session);
+                }
             }
         }
         if self.access.has_unreported()

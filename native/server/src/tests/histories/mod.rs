@@ -26,26 +26,26 @@ use crate::testing::Fixture;
 use crate::testing::store::{Store, manual};
 use client::{Client, History};
 use model::Rules;
-use plan::{Kind, Planner, STRINGS};
+use plan::{Kind, Planner, STRINGS, Subject};
 
-/// Each undoes one of the mechanisms.
-const FAULTS: [&str; 16] = [
-    "the clock is read before the wait",
-    "a script keeps its time after a later command",
-    "a read of fields ignores held keys",
-    "a listing ignores held keys",
-    "a listing misses changes",
-    "a count misses changes",
-    "a fence does not wait",
-    "a long command is admitted only once",
-    "later commands overtake an orphan",
-    "later commands overtake blocked clients",
-    "messages are sent after unlocking",
-    "the sweep reports after unlocking",
-    "only the channel orders messages",
-    "a script's receivers are not counted again",
-    "a reply overtakes messages",
-    "a read is not registered again",
+/// Each undoes one of the mechanisms. With only the commands of its subject, that shows sooner.
+const FAULTS: [(&str, Subject); 16] = [
+    ("the clock is read before the wait", Subject::Times),
+    ("a script keeps its time after a later command", Subject::Times),
+    ("a read of fields ignores held keys", Subject::FieldExpiry),
+    ("a listing ignores held keys", Subject::Expiry),
+    ("a listing misses changes", Subject::Names),
+    ("a count misses changes", Subject::Names),
+    ("a fence does not wait", Subject::Values),
+    ("a long command is admitted only once", Subject::Values),
+    ("later commands overtake an orphan", Subject::Values),
+    ("later commands overtake blocked clients", Subject::Queues),
+    ("messages are sent after unlocking", Subject::Values),
+    ("the sweep reports after unlocking", Subject::Expiry),
+    ("only the channel orders messages", Subject::Messages),
+    ("a script's receivers are not counted again", Subject::Messages),
+    ("a reply overtakes messages", Subject::Values),
+    ("a read is not registered again", Subject::Values),
 ];
 
 const SITUATIONS: [&str; 9] = [
@@ -93,7 +93,7 @@ fn delays(mut rng: Rng) -> Delays {
     })
 }
 
-fn run_clients(store: &Store, rng: &mut Rng) -> Vec<History> {
+fn run_clients(store: &Store, rng: &mut Rng, subject: Option<Subject>) -> Vec<History> {
     let mut kinds = vec![Kind::Application; rng.usize(3..5)];
     kinds.extend(vec![Kind::Receiver; rng.usize(..3)]);
     match rng.u8(..4) {
@@ -103,7 +103,7 @@ fn run_clients(store: &Store, rng: &mut Rng) -> Vec<History> {
     }
     let moments = AtomicU64::new(0);
     let has_ended = AtomicBool::new(rng.bool());
-    let mut planner = Planner::new(rng.fork());
+    let mut planner = Planner::new(rng.fork(), subject);
     let connect = |kind| (Client::new(store, &moments, kind, rng.fork()), planner.plan(kind));
     let clients: Vec<_> = kinds.into_iter().map(connect).collect();
     probe::set_delays(Some(delays(rng.fork())));
@@ -122,7 +122,7 @@ fn run_clients(store: &Store, rng: &mut Rng) -> Vec<History> {
 }
 
 /// Returns the situations that have arisen, or describes a history that the model rejects.
-fn simulate(seed: u64, fault: Option<&'static str>) -> Result<Marks, String> {
+fn simulate(seed: u64, fault: Option<(&'static str, Subject)>) -> Result<Marks, String> {
     sim::run(seed, || {
         let mut rng = Rng::with_seed(seed);
         let mut store = open(&mut rng);
@@ -131,8 +131,8 @@ fn simulate(seed: u64, fault: Option<&'static str>) -> Result<Marks, String> {
             store.write("CONFIG SET notify-keyspace-events E$x");
         }
         let other_keys = store.say("DBSIZE").parse::<usize>().expect("a count") - STRINGS;
-        fault.into_iter().for_each(|fault| probe::set_broken(fault, true));
-        let histories = run_clients(&store, &mut rng);
+        fault.into_iter().for_each(|(fault, _)| probe::set_broken(fault, true));
+        let histories = run_clients(&store, &mut rng, fault.map(|(_, subject)| subject));
         let checked = model::check(&Rules { histories: &histories, has_events, other_keys });
         checked
             .map_err(|state| format!("seed {seed}\n{}stuck at {state:?}", describe(&histories)))?;
@@ -173,8 +173,8 @@ fn many_histories_have_a_serial_order_and_reach_every_situation() {
 #[ignore = "slow"]
 fn the_model_rejects_a_history_when_any_mechanism_is_undone() {
     let only = from_env::<String>("FERRIC_TEST_FAULT").unwrap_or_default();
-    for fault in FAULTS.into_iter().filter(|fault| fault.contains(&only)) {
-        let seed = (1..=5000).find(|seed| simulate(*seed, Some(fault)).is_err());
+    for (fault, subject) in FAULTS.into_iter().filter(|(fault, _)| fault.contains(&only)) {
+        let seed = (1..=5000).find(|seed| simulate(*seed, Some((fault, subject))).is_err());
         println!("{fault}: seed {}", seed.expect(fault));
     }
 }

@@ -167,18 +167,42 @@ pub(super) enum Kind {
     Impatient,
 }
 
+/// Commands that concern each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Subject {
+    Values,
+    Times,
+    Expiry,
+    FieldExpiry,
+    Names,
+    Messages,
+    Queues,
+}
+
+const SUBJECTS: [Subject; 7] = [
+    Subject::Values,
+    Subject::Times,
+    Subject::Expiry,
+    Subject::FieldExpiry,
+    Subject::Names,
+    Subject::Messages,
+    Subject::Queues,
+];
+
 /// Draws requests. Each seed favours some subjects, so that their commands meet often.
 pub(super) struct Planner {
     rng: Rng,
-    subjects: Vec<u8>,
+    subjects: Vec<Subject>,
     /// Only these items are used.
     items: Vec<usize>,
     values: u32,
 }
 
 impl Planner {
-    pub(super) fn new(mut rng: Rng) -> Planner {
-        let subjects = (0..rng.usize(1..4)).map(|_| rng.u8(..5)).collect();
+    pub(super) fn new(mut rng: Rng, only: Option<Subject>) -> Planner {
+        let subjects = (0..rng.usize(1..4))
+            .map(|_| only.unwrap_or(SUBJECTS[rng.usize(..SUBJECTS.len())]))
+            .collect();
         let items = (0..rng.usize(2..6)).map(|_| rng.usize(..ITEMS)).collect();
         Planner { rng, subjects, items, values: 0 }
     }
@@ -239,13 +263,23 @@ impl Planner {
         let is_alone = |step: &Step| {
             matches!(step, Step::Rename(..) | Step::Await(_) | Step::AwaitMove(_) | Step::Count)
         };
-        if is_alone(&first) || self.rng.u8(..3) > 0 && !matches!(first, Step::Lease(..)) {
+        let plain_percent = match first {
+            Step::Lease(..) => 0,
+            // A slow renewal is what a reader can get wrong.
+            Step::Persist(_) => 20,
+            _ => 70,
+        };
+        if is_alone(&first) || self.rng.u8(..100) < plain_percent {
             return Request::plain(first);
         }
         let mut steps = vec![first];
         steps.extend((0..self.rng.u8(..4)).map(|_| self.step()).filter(|step| !is_alone(step)));
+        if self.rng.u8(..4) > 0 && first != Step::Keys {
+            // It would make a script lock all shards.
+            steps.retain(|step| *step != Step::Keys);
+        }
         steps.extend(self.rng.bool().then_some(Step::Time));
-        let form = match self.rng.u8(..3) {
+        let form = match self.rng.u8(..4) {
             0 => Form::Transaction,
             number => Form::Script { declares_keys: number == 1 },
         };
@@ -257,33 +291,35 @@ impl Planner {
         let item = self.item();
         let list = self.rng.usize(..LISTS);
         let value = self.value();
-        let lease = Step::Lease(item, value, self.rng.u64(1..16));
+        let field = STRINGS + list;
+        let ttl_ms = self.rng.u64(1..16);
+        let expiring = |at| [Step::Lease(at, value, ttl_ms), Step::Persist(at), Step::Get(at)];
+        let set = Step::Set(a, value);
         let push = Step::Push(list, value);
         let choices = match self.subjects[self.rng.usize(..self.subjects.len())] {
-            0 => vec![
-                Step::Get(a),
-                Step::GetTwo(a, b),
-                Step::Set(a, value),
-                Step::SetTwo(a, b, value),
-            ],
-            1 => vec![
-                lease,
-                lease,
-                Step::Get(item),
-                Step::Ttl(item),
-                Step::Persist(item),
-                Step::Keys,
-            ],
-            2 => vec![
-                Step::Set(a, value),
+            Subject::Values => {
+                vec![Step::Get(a), Step::GetTwo(a, b), set, Step::SetTwo(a, b, value)]
+            }
+            Subject::Times => vec![Step::Lease(item, value, 1000), Step::Ttl(item), set],
+            Subject::Expiry => [expiring(a), [Step::Keys, Step::Keys, Step::Ttl(a)]].concat(),
+            Subject::FieldExpiry => {
+                [expiring(field), [Step::Get(field), Step::Get(field), Step::Ttl(field)]].concat()
+            }
+            Subject::Names => vec![
+                set,
                 Step::Rename(a, b),
+                Step::Rename(b, a),
                 Step::Delete(b),
                 Step::Keys,
                 Step::Count,
             ],
-            3 => vec![Step::Publish(list, value), Step::Publish(2, value), Step::Set(a, value)],
-            _ if self.rng.bool() => vec![push, push, Step::Pop(list), Step::Len(list)],
-            _ => vec![push, Step::Await(Some(list)), Step::Await(None), Step::AwaitMove(list)],
+            Subject::Messages => vec![Step::Publish(list, value), Step::Publish(2, value), set],
+            Subject::Queues if self.rng.bool() => {
+                vec![push, push, Step::Pop(list), Step::Len(list)]
+            }
+            Subject::Queues => {
+                vec![push, Step::Await(Some(list)), Step::Await(None), Step::AwaitMove(list)]
+            }
         };
         choices[self.rng.usize(..choices.len())]
     }
