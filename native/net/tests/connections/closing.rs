@@ -6,7 +6,7 @@ use crate::client::Client;
 use crate::setup::{Setup, eventually};
 
 const MB: usize = 1 << 20;
-const ENDLESS_SCRIPT: &str = "EVAL \"while true do end\" 0\n";
+const ENDLESS_SCRIPT: &str = "EVAL_RO \"while true do end\" 0\n";
 
 over!([tcp, unix, tls, forwarded, redis]:
     closed_while_idle_or_within_a_command,
@@ -27,6 +27,7 @@ over!([tcp, unix, tls, forwarded]:
 over!([tcp, unix, tls]:
     closed_while_blocked_and_waiting_for_the_disk,
     closed_with_a_blocking_command_behind_a_long_one,
+    closed_with_writes_behind_a_long_command,
     a_client_that_has_quit_without_reading_can_be_killed,
 );
 
@@ -161,12 +162,31 @@ fn closed_while_blocked_and_waiting_for_the_disk(setup: &Setup) {
 fn closed_with_a_blocking_command_behind_a_long_one(setup: &Setup) {
     let (mut client, id) = setup.identified();
     client.send(&format!("{ENDLESS_SCRIPT}BLPOP jobs 0\n"));
-    setup.await_command(id, "eval");
+    setup.await_command(id, "eval_ro");
     drop(client);
     assert_job_stays(setup);
     eventually("the script is killed", || setup.call("SCRIPT KILL") == "+OK");
     setup.await_gone(id);
     assert_eq!(setup.call("LLEN jobs"), ":1");
+}
+
+fn closed_with_writes_behind_a_long_command(setup: &Setup) {
+    let (mut client, id) = setup.identified();
+    assert_eq!(setup.call("CONFIG SET busy-reply-threshold 1000000"), "+OK");
+    client.send(&format!("{ENDLESS_SCRIPT}RPUSH read old\n"));
+    setup.await_command(id, "eval_ro");
+    client.send("RPUSH unread old\n");
+    client.half_close();
+    eventually("the close is seen", || setup.node().server.clients().orphans.are_any());
+    let later = ["read", "unread"].map(|key| {
+        let (mut later, id) = setup.identified();
+        later.send(&format!("RPUSH {key} new\n"));
+        setup.await_command(id, "rpush");
+        later
+    });
+    assert_job_stays(setup);
+    eventually("the script is killed", || setup.call("SCRIPT KILL") == "+OK");
+    later.into_iter().for_each(|mut later| later.expect(":2\n"));
 }
 
 fn a_client_that_has_quit_without_reading_can_be_killed(setup: &Setup) {

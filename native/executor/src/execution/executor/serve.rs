@@ -75,6 +75,9 @@ impl Batch<'_> {
     /// Serves the clients blocked on these keys, in arrival order per key. Their commands reuse the
     /// locks of the last one if they can. Those are released at the end.
     pub(super) fn serve(&mut self, mut keys: VecDeque<Ready>) {
+        if probe::is_broken("later commands overtake blocked clients") {
+            self.access.keep_locked(false);
+        }
         while let Some(ready) = keys.pop_front() {
             self.access.start(Role::Writer);
             self.access.set_has_priority(true);

@@ -45,9 +45,10 @@ impl Footprint {
         }
     }
 
-    /// Adds a command if it may write.
+    /// Adds a command if it may write. A blocking one takes nothing for a closed connection.
     pub fn add_write(&mut self, entry: &CommandEntry, args: Args<'_>) {
-        if writes(table::wrapped(entry, args).map_or(entry, |(inner, _)| inner)) {
+        let inner = table::wrapped(entry, args).map_or(entry, |(inner, _)| inner);
+        if writes(inner) && !inner.has(Flag::Blocking) {
             self.add(entry, args);
         }
     }
