@@ -35,6 +35,11 @@ defmodule FerricStore.Embedded.Session do
   # The process is within `undoable/1`.
   @undoable :ferric_undoable
 
+  # The last is CLIENT KILL, as a process sees it that traps exits.
+  defguardp is_hang_up(message)
+            when elem(message, 0) in [:tcp_closed, :tcp_error, :ssl_closed, :ssl_error] or
+                   elem(message, 2) == {:shutdown, :disconnected}
+
   @doc """
   Runs a command in the store of this name, which has this handle; returns its reply when what it has written is as durable as the
   store promises.
@@ -277,8 +282,11 @@ defmodule FerricStore.Embedded.Session do
   defp settle({reply, position, :read}, _place, _arguments), do: {reply, position}
   defp settle({_reply, _position, :again}, place, arguments), do: call(place, arguments)
 
-  defp settle({_reply, _position, :dirty}, {_, _, _, session} = place, arguments),
-    do: session |> Native.call_dirty(arguments) |> settle(place, arguments)
+  defp settle({_reply, _position, :dirty}, {_, _, _, session} = place, arguments) do
+    outcome = Native.call_dirty(session, arguments)
+    if match?({_reply, _position, :dirty}, outcome), do: end_if_hung_up(session)
+    settle(outcome, place, arguments)
+  end
 
   defp settle({_reply, _position, next}, place, arguments) when next in [:busy, :cold, :waiting],
     do: call_again(place, arguments, :work)
@@ -287,8 +295,9 @@ defmodule FerricStore.Embedded.Session do
     do: call_again(place, arguments, timeout)
 
   # Without a reply, the command waits for those of other clients.
-  defp settle({nil, _position, {:sleep, milliseconds}}, place, arguments) do
+  defp settle({nil, _position, {:sleep, milliseconds}}, {_, _, _, session} = place, arguments) do
     Process.sleep(Deadline.limit(milliseconds))
+    end_if_hung_up(session)
     if Deadline.passed?(), do: abandon(place), else: call(place, arguments)
   end
 
@@ -396,19 +405,31 @@ defmodule FerricStore.Embedded.Session do
       {:DOWN, ^reference, _process, _pid, _reason} ->
         :ended
 
-      # The last is CLIENT KILL, as a process sees it that traps exits.
-      message
-      when elem(message, 0) in [:tcp_closed, :tcp_error, :ssl_closed, :ssl_error] or
-             elem(message, 2) == {:shutdown, :disconnected} ->
-        Native.session_close(session)
-        # Not by exit/1, which cowboy would catch and report.
-        Process.flag(:trap_exit, false)
-        Process.exit(self(), {:shutdown, :disconnected})
+      message when is_hang_up(message) ->
+        hang_up(session)
     after
       timeout ->
         Native.end_wait(session)
         await_or_hang_up(session, reference, :infinity)
     end
+  end
+
+  # A write that went on waiting could replace the one that its client sends next.
+  defp end_if_hung_up(session) do
+    if Process.get(@socket, false) do
+      receive do
+        message when is_hang_up(message) -> hang_up(session)
+      after
+        0 -> :ok
+      end
+    end
+  end
+
+  defp hang_up(session) do
+    Native.session_close(session)
+    # Not by exit/1, which cowboy would catch and report.
+    Process.flag(:trap_exit, false)
+    Process.exit(self(), {:shutdown, :disconnected})
   end
 
   defp select({_store, 0, _handle, _session} = place), do: place

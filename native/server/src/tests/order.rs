@@ -125,6 +125,34 @@ fn a_running_script_has_no_effect_once_its_client_is_killed_or_restricted() {
 }
 
 #[test]
+fn a_waiting_read_does_not_show_what_was_written_after_its_right_was_removed() {
+    simulate("ACL SETUSER ann on nopass ~* +@all", |store| {
+        let mut reader = connect(store);
+        finish(store, &mut reader, &command("AUTH ann any"));
+        beside(store, &mut connect(store), &script("PING; SET k secret", "k"), || {
+            let revoke = || drop(say(store, "ACL SETUSER ann -mget"));
+            assert_eq!(beside(store, &mut reader, &command("MGET k other"), revoke), "");
+        });
+        assert!(finish(store, &mut reader, b"").starts_with("NOPERM"));
+    });
+}
+
+#[test]
+fn a_client_that_had_to_wait_before_it_could_block_keeps_its_place() {
+    simulate("PING", |store| {
+        let [mut first, mut second] = [(); 2].map(|()| connect(store));
+        let pop = command("BLPOP jobs 0");
+        beside(store, &mut connect(store), &script("LLEN jobs", "jobs"), || {
+            store.server.execute(&mut first, &pop, &mut Vec::new(), false);
+        });
+        assert_eq!(finish(store, &mut second, &pop), "(blocked)");
+        assert_eq!(finish(store, &mut first, b""), "(blocked)");
+        say(store, "RPUSH jobs one");
+        assert_eq!(finish(store, &mut first, b""), "jobs one");
+    });
+}
+
+#[test]
 fn the_reply_to_a_pause_waits_for_the_commit_of_earlier_writes() {
     simulate("PING", |store| {
         let _stopped = store.stop_disk();

@@ -9,8 +9,8 @@ use ferric_engine::{Access, EarlierCommands, Key, Lsn};
 use ferric_resp::{ArgSlices, Encoder, Feed, Limits, Step};
 
 use super::limits::{
-    CLOCK_BYTES, LOCK_TIMEOUT, LONG_LOCK_TIMEOUT, MAX_REPLY_BYTES, OWN_SLICE, REPLY_RESERVE_BYTES,
-    SLICE, has_low_slowlog_threshold,
+    CLOCK_BYTES, HTTP_LOCK_TIMEOUT, LOCK_TIMEOUT, LONG_LOCK_TIMEOUT, MAX_REPLY_BYTES, OWN_SLICE,
+    REPLY_RESERVE_BYTES, SLICE, has_low_slowlog_threshold,
 };
 use super::lookahead::Lookahead;
 use super::meter::Meter;
@@ -173,6 +173,11 @@ impl<'c> Batch<'c> {
     /// still.
     #[inline(always)]
     pub fn begin(&mut self, is_live: bool) {
+        let lock_timeout = match self.has_long_limits {
+            false => LOCK_TIMEOUT,
+            true if self.is_http() && !self.session.forward.is_remote => HTTP_LOCK_TIMEOUT,
+            true => LONG_LOCK_TIMEOUT,
+        };
         let Batch { server, access, .. } = self;
         self.session.note_rights();
         if is_live {
@@ -183,11 +188,7 @@ impl<'c> Batch<'c> {
         }
         access.set_blocking(self.long);
         access.set_caller_syncs(self.session.own_thread && !server.config().is_async());
-        access.set_lock_timeout(if self.has_long_limits {
-            LONG_LOCK_TIMEOUT
-        } else {
-            LOCK_TIMEOUT
-        });
+        access.set_lock_timeout(lock_timeout);
         if self.leads && server.field_expiry().remove_due(access, server.shards(), &self.events) {
             // This time belongs to no command.
             self.meter.restart();

@@ -8,11 +8,13 @@ use ferric_runtime::sim::probe::{self, is_broken};
 
 use super::batch::Batch;
 use super::limits::POLL_AGAIN;
+use super::restart::is_data_command;
 use super::{Ran, find};
 use crate::base::clock::steady_ms;
 use crate::base::control::Control;
 use crate::base::errors::OwnError;
 use crate::base::progress::Next;
+use crate::node::context::{Fault, Outcome};
 use crate::node::fence::HeldReply;
 use crate::state::uncommitted::Position;
 
@@ -52,6 +54,15 @@ impl Batch<'_> {
             }
             counted.is_some()
         })));
+    }
+
+    /// Admits a data command again that has not written, and may show what has been written since.
+    #[cold]
+    pub(super) fn admit_reply(&mut self, entry: &CommandEntry, outcome: Outcome) -> Outcome {
+        if is_data_command(entry) && matches!(outcome, Ok(()) | Err(Fault::Streaming)) {
+            self.access.pass_gate().inspect_err(|_| self.session.set_streamed(None))?;
+        }
+        outcome
     }
 
     /// Ends [`Batch::begin_uncounted`], and waits for the fence if the command has asked for one.

@@ -91,6 +91,9 @@ impl<'c> Batch<'c> {
         if self.long && outcome == Err(Fault::Rerun(Rerun::Long)) {
             (outcome, control) = self.invoke_long(entry, args, mark);
         }
+        if self.long {
+            outcome = self.admit_reply(entry, outcome);
+        }
         if let Some(read) = read {
             outcome = self.validate(read, outcome);
         }
@@ -113,6 +116,10 @@ impl<'c> Batch<'c> {
             self.events.truncate(0);
             self.unlock_unless_reporting();
             self.meter.stopped();
+            if entry.has(Flag::Blocking) && self.session.running.since_us == 0 {
+                // If it goes on to block, it comes before the clients that arrive meanwhile.
+                self.session.running.since_us = self.now_us;
+            }
             self.session.note_stop(next, self.server.engine());
         } else {
             let took = self.meter.end();

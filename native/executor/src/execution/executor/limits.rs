@@ -21,6 +21,8 @@ pub(super) const OWN_SLICE: Duration = Duration::from_millis(2);
 pub(super) const LOCK_TIMEOUT: Duration = Duration::from_micros(300);
 /// How long a dirty scheduler waits for a lock before it checks for a busy script.
 pub(super) const LONG_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same for an HTTP client, whose process notices a closed connection only between two calls.
+pub(super) const HTTP_LOCK_TIMEOUT: Duration = Duration::from_millis(10);
 /// For a command that waits for other clients' commands, which is rare and mostly brief.
 pub(super) const POLL_AGAIN: Control = Control::Sleep(1);
 /// Reply bytes after which a call stops.

@@ -58,7 +58,7 @@ impl Batch<'_> {
         }
     }
 
-    fn is_http(&self) -> bool {
+    pub(super) fn is_http(&self) -> bool {
         self.session.max_exec_reply != usize::MAX
     }
 
