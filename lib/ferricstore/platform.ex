@@ -19,6 +19,16 @@ defmodule FerricStore.Platform do
   defp keepalive_numbers({:unix, :darwin}), do: [0x10, 0x101, 0x102]
   defp keepalive_numbers(_other), do: []
 
+  @doc "Socket options that set `TCP_NOTSENT_LOWAT`, on systems whose number for it is known."
+  @spec unsent_limit_options(pos_integer()) :: [{:raw, {integer(), integer(), binary()}}]
+  def unsent_limit_options(bytes) do
+    case :os.type() do
+      {:unix, :linux} -> [{:raw, {@ipproto_tcp, 25, <<bytes::32-native>>}}]
+      {:unix, :darwin} -> [{:raw, {@ipproto_tcp, 0x201, <<bytes::32-native>>}}]
+      _other -> []
+    end
+  end
+
   @doc "The numeric user and group of this process, as `chown` takes them."
   @spec owner({atom(), atom()}) :: String.t()
   def owner(system \\ :os.type()) do

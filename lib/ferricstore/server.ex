@@ -36,7 +36,7 @@ defmodule FerricStore.Server do
     tls: nil,
     https: nil,
     discovery: [],
-    socket_buffers: 65_536,
+    socket_buffers: :auto,
     on_listening: nil,
     on_error: nil,
     on_shutdown: &:init.stop/0
@@ -72,7 +72,7 @@ defmodule FerricStore.Server do
     * `:unix_socket` - path of a Unix socket, none by default
     * `:unix_socket_mode` - its permissions, such as `0o770`; by default only its owner can connect
     * `:unix_socket_group` - its group, by name or number
-    * `:socket_buffers` - bytes that the kernel keeps for each direction of a connection, 65536 by default; `:auto` lets it
+    * `:socket_buffers` - bytes that the kernel keeps for each direction of a connection; `:auto`, the default, lets it
       decide, which a client far away needs for large values
     * `:name` - name of this process, which tells several servers apart
     * `:on_listening` - called with the list of places, as text, when clients can connect
@@ -85,8 +85,8 @@ defmodule FerricStore.Server do
       id: {__MODULE__, Keyword.get(Options.keyword!(options), :name, __MODULE__)},
       # Supervisors report what they have started, and TLS may have a passphrase.
       start: {__MODULE__, :start_link, [Resident.conceal(options)]},
-      # Beyond the drain there is only closing sockets.
-      shutdown: @drain_timeout + 5_000
+      # Replicas catch up, clients drain, and then there is only closing sockets.
+      shutdown: 2 * @drain_timeout + 5_000
     }
   end
 

@@ -5,7 +5,7 @@ defmodule FerricStore.Server.Listener do
 
   alias FerricStore.Server.{Address, ListeningSocket}
 
-  @socket_buffers 65_536
+  @socket_buffers :auto
 
   @doc "Starts a library that only some need; says what to do if the application does not have it."
   @spec start_library(atom(), String.t()) :: :ok | {:error, message :: String.t()}

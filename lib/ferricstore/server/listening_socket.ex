@@ -12,6 +12,9 @@ defmodule FerricStore.Server.ListeningSocket do
   @tries 20
   @pause 50
 
+  # Bounds the kernel's memory for a client that does not read, but not the data in flight.
+  @max_unsent_bytes 131_072
+
   @socket_options [
     nodelay: true,
     # Clients that wait to be accepted. The kernel takes its own limit if that is lower, and has those try again after a
@@ -40,7 +43,7 @@ defmodule FerricStore.Server.ListeningSocket do
 
   @doc "The options of a socket that listens at `place`."
   @spec options(Address.t(), buffers()) :: list()
-  def options(place, buffers), do: buffer_options(buffers) ++ socket_options(place)
+  def options(place, buffers), do: buffer_options(place, buffers) ++ socket_options(place)
 
   @doc "Why nobody can listen at `place`, as a sentence."
   @spec explain(Address.t(), term()) :: String.t()
@@ -71,8 +74,10 @@ defmodule FerricStore.Server.ListeningSocket do
     end
   end
 
-  defp buffer_options(:auto), do: []
-  defp buffer_options(bytes), do: [recbuf: bytes, sndbuf: bytes]
+  # A fixed size turns the kernel's tuning off, and allows only that much per round trip.
+  defp buffer_options({:local, _path}, :auto), do: []
+  defp buffer_options(_place, :auto), do: Platform.unsent_limit_options(@max_unsent_bytes)
+  defp buffer_options(_place, bytes), do: [recbuf: bytes, sndbuf: bytes]
 
   # Options of TCP mean nothing to a Unix socket.
   defp socket_options({:local, path}) do

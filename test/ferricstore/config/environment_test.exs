@@ -125,7 +125,7 @@ defmodule FerricStore.Config.EnvironmentTest do
              unix_socket: nil,
              tls: nil,
              discovery: [],
-             socket_buffers: 65_536
+             socket_buffers: :auto
            ]
 
     assert settings[:http] == [bind: everywhere(), port: 6380, dashboard: true]

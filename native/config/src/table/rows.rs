@@ -102,8 +102,9 @@ const NETWORK: &[Setting] = &[
     ),
     setting("distribution-port", PORT, "")
         .doc("Port for Erlang distribution. By default any free port is used."),
-    setting("socket-buffers", SizeOrAuto { min: 4 * KB, max: GB }, "64kb").doc(
-        "Kernel buffer size for each direction of a connection. `auto` lets the kernel choose.",
+    setting("socket-buffers", SizeOrAuto { min: 4 * KB, max: GB }, "auto").doc(
+        "Kernel buffer size for each direction of a connection. `auto` lets the kernel fit it to \
+         the distance, and keeps at most 128 KiB that a slow reader has no room for.",
     ),
 ];
 
