@@ -3,8 +3,8 @@
 use std::any::Any;
 
 use ferric_engine::{Entry, Format, MAX_REWRITTEN, Object};
-use ferric_values::ValueChange;
 use ferric_values::string::{LongString, PAGE, RAW, SPARSE, meta_with, put_overwrite};
+use ferric_values::{ValueChange, hyperloglog};
 
 use super::{Lookup, MAX_COPY};
 use crate::fault::Fault;
@@ -83,13 +83,16 @@ fn shared_bytes(object: &dyn Object) -> usize {
     object.downcast_ref().map_or(0, LongString::shared_bytes)
 }
 
-/// The change that replaces a string, which may be missing, with `new`.
+/// The change that replaces a HyperLogLog, which may be missing, with `new`.
 pub fn replaced(old: Option<Entry<'_>>, new: Vec<u8>) -> ValueChange {
     let meta = meta_with(RAW, old.map_or(0, |old| old.meta.expiry_ms));
     match old {
         Some(old) if old.object.is_some() && old.value.len() <= new.len() => {
             let mut delta = Vec::new();
-            put_difference(&mut delta, 0, old.value, &new);
+            // A Redis replica caches counts in its own header, so that may differ from ours.
+            let (header, registers) = new.split_at(hyperloglog::HEADER);
+            put_overwrite(&mut delta, 0, 0, header);
+            put_difference(&mut delta, header.len(), &old.value[header.len()..], registers);
             ValueChange::Patch { meta, delta: delta.into() }
         }
         _ => ValueChange::put_image(meta, new),

@@ -41,7 +41,8 @@ type Histogram = [u32; RANKS];
 const MAGIC: &[u8] = b"HYLL";
 const ENCODING_AT: usize = 4;
 const CACHE_AT: usize = 8;
-const HEADER: usize = 16;
+/// Bytes before the registers, which include the cached count.
+pub const HEADER: usize = 16;
 
 /// The bit in the cached count's last byte that marks it as stale.
 const OUT_OF_DATE: u8 = 0x80;

@@ -49,6 +49,7 @@ fn count_and_cache(
     key: &Key<'_>,
     lookup: &Lookup<'_>,
 ) -> Result<u64, Fault> {
+    let is_read_only = ctx.access.has_source() && !ctx.caller.is_source();
     let mut locked = ctx.access.acquire(key)?;
     // Another client may have changed or deleted the key meanwhile. The lookup is already counted.
     let Some(entry) = check(lookup.modify(&mut locked, key)?)? else { return Ok(0) };
@@ -57,6 +58,9 @@ fn count_and_cache(
         Some(count) => count,
         None => hyperloglog::count(entry.value)?,
     };
+    if is_read_only {
+        return Ok(count);
+    }
     let mut value = entry.value.to_vec();
     hyperloglog::cache_count(&mut value, count);
     let change = replaced(Some(entry), value);
