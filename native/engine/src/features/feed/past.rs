@@ -4,6 +4,7 @@
 //! and pages are collected. Either happens only after a later record of the key, so a reader that
 //! fails can try again there.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use super::source::Source;
@@ -16,7 +17,7 @@ use crate::format::record::delta::{Base, DeltaHead};
 use crate::format::record::{HEADER, Header, Kind, MAX_VALUE, View};
 use crate::keyspace::chains::assembly::{Assembly, ImagePart};
 use crate::keyspace::object::Object;
-use crate::keyspace::paged::PageSource;
+use crate::keyspace::paged::{PageError, PageId, PageSource};
 use crate::store::access::{Entry, PinnedObject};
 use crate::store::core::{Core, ReaderHold};
 use crate::store::pages::{CopiedPages, PageReader};
@@ -25,6 +26,21 @@ use crate::store::pages::{CopiedPages, PageReader};
 pub struct Past<'a> {
     core: &'a Arc<Core>,
     source: Source<'a>,
+    has_met_outage: Cell<bool>,
+}
+
+/// Reads pages for a [`Past`].
+struct Pages<'p> {
+    pages: CopiedPages<'p>,
+    past: &'p Past<'p>,
+}
+
+impl PageSource for Pages<'_> {
+    fn read(&mut self, id: PageId) -> Result<&[u8], PageError> {
+        self.pages.read(id).inspect_err(|error| self.past.note(error))
+    }
+
+    fn read_ahead(&mut self, _: &mut dyn Iterator<Item = PageId>) {}
 }
 
 struct Record {
@@ -50,7 +66,8 @@ struct Found {
 impl Engine {
     /// A reader of values at the records that are committed by now.
     pub fn past(&self) -> Past<'_> {
-        Past { core: self.core(), source: Source::new(self.core(), None, true) }
+        let source = Source::new(self.core(), None, true);
+        Past { core: self.core(), source, has_met_outage: Cell::new(false) }
     }
 
     /// Keeps compaction away from this store's log from `address` on, also on a follower, until
@@ -60,7 +77,7 @@ impl Engine {
     }
 }
 
-impl<'a> Past<'a> {
+impl Past<'_> {
     /// The value that the record at `address` has given to `key`. `None` if it cannot be read.
     pub fn value(&self, key: &[u8], address: Lsn) -> Option<Box<dyn Object>> {
         self.assemble(&self.find(key, address)?)
@@ -85,8 +102,19 @@ impl<'a> Past<'a> {
     }
 
     /// A reader of pages that keeps no memory from being freed.
-    pub fn pages(&self) -> impl PageSource + use<'a> {
-        CopiedPages::new(self.core)
+    pub fn pages(&self) -> impl PageSource {
+        Pages { pages: CopiedPages::new(self.core), past: self }
+    }
+
+    /// Whether a read since the last call has failed only because the cloud tier is unavailable.
+    pub fn take_outage(&self) -> bool {
+        self.has_met_outage.take()
+    }
+
+    fn note(&self, error: &PageError) {
+        if matches!(error, PageError::Unavailable) {
+            self.has_met_outage.set(true);
+        }
     }
 
     fn find(&self, key: &[u8], mut address: Lsn) -> Option<Found> {
@@ -142,7 +170,10 @@ impl<'a> Past<'a> {
                 let len = Header::decode(bytes.first_chunk()?)?.total_len();
                 self.source.read(address, len, false, &mut bytes).ok()?;
             }
-            Region::Merged => bytes = PageReader::read_record(self.core, address).ok()??,
+            Region::Merged => {
+                let record = PageReader::read_record(self.core, address);
+                bytes = record.inspect_err(|error| self.note(error)).ok()??;
+            }
             _ => return None,
         }
         let View { header, key, value, .. } = View::read(&bytes, address).ok()?;

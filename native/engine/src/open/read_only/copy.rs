@@ -36,6 +36,20 @@ impl Engine {
         options.cloud.clone_from(&self.files().cloud);
         Ok(TemporaryCopy { io, dir: dir.to_owned(), options, _remote: summary.remote })
     }
+
+    /// Like [`Engine::temporary_copy`], but the files stay until [`TemporaryCopy::remove`]. Nothing
+    /// keeps cloud objects for that long, so remote segments are downloaded.
+    ///
+    /// # Errors
+    /// The backup failed. No files are left behind.
+    pub fn lasting_copy(&self, dir: &Path) -> std::result::Result<(), String> {
+        let removed = TemporaryCopy::remove(&*self.files().io, dir);
+        removed.map_err(|error| format!("{}: {error}", dir.display()))?;
+        let _lock = self.lock_for_backup()?;
+        let mut backup = self.new_backup(dir, Vec::new());
+        backup.is_temporary = true;
+        backup.run(self.written()).map(drop)
+    }
 }
 
 impl TemporaryCopy {
