@@ -35,7 +35,8 @@ defmodule FerricStore.Migration do
           error: String.t() | nil,
           standby: boolean(),
           lag_seconds: non_neg_integer(),
-          warning: String.t() | nil
+          warning: String.t() | nil,
+          partial: boolean()
         }
 
   @states Map.new(~w(connecting syncing streaming waiting stopped)a, &{Atom.to_string(&1), &1})
@@ -92,7 +93,7 @@ defmodule FerricStore.Migration do
 
   defp field({"state", state}), do: {:state, Map.fetch!(@states, state)}
 
-  defp field({name, flag}) when name in ~w(complete exceeds_maxmemory standby),
+  defp field({name, flag}) when name in ~w(complete exceeds_maxmemory standby partial),
     do: {String.to_atom(name), flag == 1}
 
   defp field({name, value}), do: {String.to_atom(name), if(value != "", do: value)}

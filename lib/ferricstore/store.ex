@@ -28,10 +28,12 @@ defmodule FerricStore.Store do
   @typedoc """
   The state of a store. A `:paused` store refuses writes until a condition such as a full disk
   clears, and then resumes. A `:failed` store refuses them until it is reopened. Both serve reads.
+  An `:incomplete` store is in the middle of a full sync, and lacks some of its source's data.
   """
   @type status ::
           :running
           | :recovering
+          | :incomplete
           | :stopping
           | {:paused, reason :: String.t()}
           | {:failed, reason :: String.t()}
@@ -549,9 +551,15 @@ defmodule FerricStore.Store do
 
   defp note_pause(_same, state), do: state
 
-  defp engine_status(%{state: :running}), do: :running
-  defp engine_status(%{state: :paused, paused: reason}), do: {:paused, reason}
   defp engine_status(%{state: :failed, failure: failure}), do: {:failed, failure || "unknown"}
+
+  defp engine_status(stats) do
+    cond do
+      {"partial", 1} in stats.migration -> :incomplete
+      stats.state == :paused -> {:paused, stats.paused}
+      true -> :running
+    end
+  end
 
   # A call to a name that is not registered exits as one to a dead process does.
   defp process(name), do: whereis(name) || :"no such store"

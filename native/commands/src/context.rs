@@ -54,6 +54,9 @@ pub trait Caller {
         false
     }
 
+    /// Whether other servers may repeat this store's log.
+    fn serves_replicas(&self) -> bool;
+
     /// The dialect that JSON commands follow.
     fn json_dialect(&self) -> ferric_values::json::path::Dialect {
         ferric_values::json::path::Dialect::Standard

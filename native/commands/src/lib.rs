@@ -15,6 +15,7 @@ pub mod limits;
 pub mod lookup_counters;
 pub mod notifications;
 mod redis_version;
+pub mod renames;
 pub mod slot;
 pub mod stored;
 pub mod streaming;

@@ -7,6 +7,8 @@ use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
 
 use ferric_server::Server;
+use ferric_server::opening::Current;
+use ferric_server::replicaof::stop_after_followers;
 use parking_lot::Mutex;
 
 use crate::event_loop::EventLoop;
@@ -57,6 +59,7 @@ pub struct Network {
     threads: Mutex<Vec<JoinHandle<()>>>,
     /// Started with the first TLS port.
     handshakes: Mutex<Option<Handshakes>>,
+    server: Current,
 }
 
 impl Network {
@@ -86,6 +89,7 @@ impl Network {
             host: Arc::clone(&shared.host),
             threads: Mutex::default(),
             handshakes: Mutex::default(),
+            server: server.current(),
         };
         for start in starts {
             let (thread, shared) = (Builder::new().name("ferric-net".into()), Arc::clone(&shared));
@@ -121,8 +125,16 @@ impl Network {
     }
 
     /// Stops accepting clients, and closes each connection when its command is done, or after
-    /// `timeout` at the latest. Returns when all are closed.
+    /// `timeout` at the latest. Before that, replicas get as long to catch up. Returns when all are
+    /// closed.
     pub fn stop(&self, timeout: Duration) {
+        match self.server.get().filter(|_| !timeout.is_zero()) {
+            Some(server) => _ = stop_after_followers(&server, timeout, &|| self.close(timeout)),
+            None => self.close(timeout),
+        }
+    }
+
+    fn close(&self, timeout: Duration) {
         self.end_after(timeout);
         for thread in self.threads.lock().drain(..) {
             // A panic has been reported, and has ended its connections.

@@ -88,4 +88,5 @@ pub mod forward {
 /// Live migration from a Redis or Valkey server.
 pub mod replicaof {
     pub use crate::features::replicaof::*;
+    pub use crate::features::replicas::stopping::stop_after_followers;
 }

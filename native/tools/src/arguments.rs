@@ -20,7 +20,7 @@ nothing. Fails if a server has the store open.
     --memory SIZE   memory for counting keys, such as 512mb (default 1gb)
     --bucket URL    download and verify the segments in this cloud tier too
 
-Exit status: 0 = intact, 1 = damaged, 2 = the check could not run.
+Exit status: 0 = intact, 1 = damaged or an incomplete full sync, 2 = the check could not run.
 ";
 
 pub(crate) const SALVAGE: &str = "\

@@ -8,6 +8,7 @@ mod cli;
 mod client;
 mod cloud_tier;
 mod companions;
+mod completeness;
 mod control;
 mod distribution;
 mod doctor;
@@ -22,6 +23,7 @@ mod platform;
 mod progress;
 mod restore;
 mod start;
+mod switchover;
 mod text_report;
 mod variables;
 mod verify;
@@ -64,6 +66,7 @@ fn main() -> ExitCode {
         "stop" | "pid" | "restart" | "cluster" | "rpc" | "remote" => control::run(name, &args[1..]),
         "export" => return ExitCode::from(export::run(&args[1..])),
         "restore" => return ExitCode::from(restore::run(&args[1..])),
+        "switchover" => return ExitCode::from(switchover::run(&args[1..])),
         "verify" => return ExitCode::from(verify::run(&args[1..])),
         "daemon" => start::daemon::run(),
         "--version" | "-v" => Ok(print(&version::line(), EXIT_OK)),
@@ -124,9 +127,10 @@ fn run(command: &Command) -> Result<u8, OpenError> {
             let mut report = check(&dir, &mut settings)?;
             companions::verify(&mut report);
             report.notes.extend(group);
+            let is_whole = report.is_intact() && completeness::check(&dir, &mut report.notes);
             let text =
                 if command.json { json::check(&report) } else { text_report::check(&report) };
-            Ok(print(&text, if report.is_intact() { EXIT_OK } else { EXIT_PROBLEM }))
+            Ok(print(&text, if is_whole { EXIT_OK } else { EXIT_PROBLEM }))
         }
         "salvage" => {
             let mut report = salvage(&dir, &command.out, &mut settings)?;
@@ -135,9 +139,11 @@ fn run(command: &Command) -> Result<u8, OpenError> {
             companions::replace_corrupt(&mut report, &command.out).map_err(|error| {
                 OpenError::Config(format!("cannot write to {}: {error}", command.out.display()))
             })?;
+            let is_whole =
+                completeness::check(&command.out, &mut report.found.notes) && report.is_complete();
             let text =
                 if command.json { json::salvage(&report) } else { text_report::salvage(&report) };
-            Ok(print(&text, if report.is_complete() { EXIT_OK } else { EXIT_PROBLEM }))
+            Ok(print(&text, if is_whole { EXIT_OK } else { EXIT_PROBLEM }))
         }
         _ => {
             let mut report = stat(&dir, &mut settings)?;

@@ -234,7 +234,7 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("ferricstore.consumer|set", "name:string cursor:string"),
     ("ferricstore.damaged", "[COUNT~count:integer]"),
     ("ferricstore.export", "target:string [MODULES] [SKIP] [KEYSONLY] [FILE~path:string]"),
-    ("ferricstore.follow|resume", "[RESYNC] [SKIP~name:string+]"),
+    ("ferricstore.follow|resume", "[RESYNC] [DISCARD] [SKIP~name:string+]"),
     (
         "ferricstore.follow|start",
         "host:string port:integer [USER~username:string] [PASSWORD~password:string] [TLS] \
@@ -242,6 +242,7 @@ const SYNOPSES: &[(&str, &str)] = &[
          [SNI~server-name:string] [SKIP~name:string+] [REPLACE]",
     ),
     ("ferricstore.follow|stop", "[FORCE]"),
+    ("ferricstore.follow|switch", "step:string [argument:string+]"),
     ("ferricstore.group|use", "group:string"),
     ("ferricstore.hotkeys", "[COUNT~count:integer]"),
     ("ferricstore.once|get", "id:string request:string [KEY~key:string]"),

@@ -79,6 +79,10 @@ impl Caller for Invocation<'_> {
         self.session.source.is_some()
     }
 
+    fn serves_replicas(&self) -> bool {
+        self.server.config().tunables().serves_replicas()
+    }
+
     fn json_dialect(&self) -> Dialect {
         let version = self.session.source.as_ref().and_then(|source| source.json_version);
         match self.session.is_replaying() {

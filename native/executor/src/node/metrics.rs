@@ -174,6 +174,8 @@ pub const METRICS: &[Metric] = &[
         |s| s.server.node.replicas.links().iter().filter(|it| it.is_attached()).count() as u64),
     gauge("replicas_stopped", "Replicas that cannot be served until something is changed.",
         |s| s.server.node.replicas.stopped().len() as u64),
+    gauge("replicas_absent", "Standbys and replicas that have stopped or gone, and are not connected.",
+        |s| s.server.node.replicas.absent().len() as u64),
     gauge("replicas_lag_seconds", "How far the slowest replica is behind.",
         |s| s.server.node.replicas.max_lag_ms(s.server.engine().written()) / 1000),
     counter("replicas_full_syncs", "Snapshots that were begun for replicas.",

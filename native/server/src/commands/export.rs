@@ -26,7 +26,7 @@ use crate::node::standby;
 use crate::state::clients::Transport;
 use crate::state::export::queue::{Event, Transfer};
 use crate::state::export::{ExportState, Framing, Stream, put_summary};
-use crate::state::replicas::Plan;
+use crate::state::replicas::{Plan, history};
 
 pub(crate) const HANDLERS: Handlers =
     &[("ferricstore.export", export), ("psync", sync), ("replconf", replconf), ("sync", sync)];
@@ -38,6 +38,8 @@ const NO_REPLICAS: Fault = Fault::error(
 );
 /// A replica of Redis reconnects at once when SYNC fails, so its refusal is delayed.
 const REFUSAL_DELAY_MS: u64 = 1000;
+/// The longest host name.
+const MAX_WORD_BYTES: usize = 255;
 
 /// `REPLCONF [option value ...]`
 fn replconf(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
@@ -46,7 +48,8 @@ fn replconf(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if let &[[option, name]] = pairs
         && option == standby::OPTION.as_bytes()
     {
-        ctx.reply.simple(&replicas::standby::greet(ctx.caller.server, name)?);
+        let history = history::read(ctx.access)?;
+        ctx.reply.simple(&replicas::standby::greet(ctx.caller.server, history, name)?);
         state.introduction.standby = Some(String::from_utf8_lossy(name).into());
         ctx.caller.session.group = Some(ctx.caller.server.groups().routes.load().record.id);
         return Ok(());
@@ -76,7 +79,10 @@ fn replconf(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
                 state.introduction.flavor = (major >= Some(9)).then_some(Flavor::Valkey);
                 state.introduction.is_valkey = true;
             }
-            b"ip-address" => {}
+            b"ip-address" => state.introduction.host = Some(word(value)?),
+            name if name == standby::RECEIPT_OPTION.as_bytes() => {
+                state.introduction.receipt = Some(word(value)?);
+            }
             b"ack" | b"getack" => return Err(NO_REPLICAS),
             _ => {
                 let name = option[..option.len().min(128)].escape_ascii();
@@ -92,6 +98,13 @@ fn replconf(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     ctx.reply.ok();
     Ok(())
+}
+
+/// A value that can stand in a line of INFO.
+fn word(value: &[u8]) -> Result<String, Fault> {
+    let is_plain = |byte: &u8| byte.is_ascii_graphic() && !b",=".contains(byte);
+    let is_valid = value.len() <= MAX_WORD_BYTES && value.iter().all(is_plain);
+    is_valid.then(|| String::from_utf8_lossy(value).into()).ok_or(SYNTAX)
 }
 
 /// `SYNC` and `PSYNC replication-id offset`
@@ -146,16 +159,22 @@ fn serve_replica(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let refused = |reason: String| Fault::from(replicas::refusal(&reason));
     // A standby sends its cursor as the ID, and never gets a snapshot in answer to that.
     let cursor = Some(id).filter(|_| plan.standby.is_some() && id != b"?");
-    replicas::admit(server, &plan, if cursor.is_some() { b"" } else { id }).map_err(refused)?;
+    replicas::admit(server, &plan).map_err(refused)?;
+    let history = history::read(ctx.access)?;
+    let receipt = session.exporting.introduction.receipt.as_ref();
+    let is_confirmed = receipt.and_then(|it| history.confirms(it));
     let begin = match cursor {
-        Some(it) => Begin::At(replicas::standby::position_of(server, it)?, offset.or(Err(SYNTAX))?),
+        Some(it) => Begin::At(
+            replicas::standby::position_of(server, it, is_confirmed)?,
+            offset.or(Err(SYNTAX))?,
+        ),
         None => Begin::Snapshot { id: id.into(), offset: offset.unwrap_or(0), export: export_for },
     };
     if offset.is_ok_and(|offset| replicas::resume(server, session, &plan, (id, offset))) {
         ctx.reply.simple("CONTINUE");
         return Ok(());
     }
-    replicas::start(server, session, plan, begin).map_err(refused)
+    replicas::start(server, session, plan, &history, begin).map_err(refused)
 }
 
 fn export_for(server: &Server, plan: &Plan) -> Result<Transfer, String> {
@@ -222,7 +241,7 @@ fn export_to_file(ctx: &mut Context<'_, '_>, request: Request, path: &[u8]) -> O
 }
 
 /// Refuses during a migration's full sync: the file would look complete but lack data.
-fn refuse_partial_copy(server: &Server) -> Outcome {
+pub(crate) fn refuse_partial_copy(server: &Server) -> Outcome {
     match migration_status(server) {
         Some(status) if status.is_partial() => {
             Err(Fault::error("NOMASTERLINK the full sync of the live migration is incomplete"))

@@ -17,6 +17,7 @@ use crate::features::export::save::check_saves;
 use crate::features::export::slots::remove_unfinished_exports;
 use crate::features::groups::alone::open_group_alone;
 use crate::features::groups::record::lead_group;
+use crate::features::replicas::consent::begin_run;
 use crate::features::{archive, search};
 use crate::node::catalog::copied::copy_catalog_after_outage;
 use crate::node::catalog::libraries::copy_libraries_after_outage;
@@ -71,6 +72,7 @@ pub fn open(mut engine: Options, options: ServerOptions) -> Result<Server, OpenE
     remove_unfinished_exports(&server);
     check_saves(&server);
     if is_single {
+        begin_run(&server);
         // Before the catalog goes, and before the first snapshot, so that every restore has the
         // users.
         record_at_start(&server);
@@ -94,6 +96,7 @@ pub fn begin_leading(server: &Server) -> Result<(), String> {
     server.node.idle_times.begin_serving(server.engine().clock_ms());
     let catalog =
         lead_group(server).and(lead_catalog(server)).and(copy_catalog_after_outage(server));
+    begin_run(server);
     server.field_expiry().request_scan();
     let functions = server.restore_functions().map_err(|error| error.to_string());
     functions.and_then(|()| copy_libraries_after_outage(server)).and(catalog)

@@ -31,6 +31,7 @@ pub(crate) fn secrets(entry: &CommandEntry, args: Args<'_>) -> Vec<usize> {
             (2..args.len()).collect()
         }
         "ferricstore.follow|start" => (4..args.len()).collect(),
+        "ferricstore.follow|switch" => (6..args.len()).collect(),
         "migrate" => after_options(args),
         "acl|dryrun" if args.len() > 3 => {
             let asked = named_by(&args[3..]).map(|entry| secrets(entry, &args[3..]));

@@ -4,6 +4,7 @@ pub(crate) mod command;
 mod connection;
 mod endpoint;
 pub(crate) mod groups;
+pub(crate) mod pair;
 pub(crate) mod redis_cluster;
 mod tls;
 

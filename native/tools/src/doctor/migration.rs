@@ -1,22 +1,45 @@
-//! Reports the running server's live migration, if it has one.
+//! Reports the running server's live migration and its followers, if it has any.
 
 use std::time::Duration;
 
 use ferric_config::{Environment, table};
 
 use super::finding::Finding;
-use crate::client::{Connection, Endpoint, groups};
+use crate::client::{Connection, Endpoint, groups, text};
 use crate::import::follow::Status;
 use crate::{Outcome, variables};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `env` has the server's own settings. There is no finding if logging in with them fails.
-pub(super) fn examine(env: &Environment) -> Option<Finding> {
-    let status = ask(env).ok()??;
+pub(super) fn examine(env: &Environment) -> Option<Vec<Finding>> {
+    let (status, info) = ask(env).ok()??;
+    Some(status.iter().map(of_source).chain(info.lines().filter_map(of_followers)).collect())
+}
+
+/// The finding for a line of INFO.
+fn of_followers(line: &str) -> Option<Finding> {
+    match line.split_once(':')? {
+        ("absent_replicas", names) if !names.is_empty() => {
+            Some(Finding::new("followers", format!("stopped or gone: {names}")).problem(
+                "See INFO replication there. Forget a standby with FERRICSTORE.CONSUMER DEL, and a \
+             replica with CONFIG SET serve-replicas yes.",
+            ))
+        }
+        (_, link) if link.contains(",state=stopped,") => Some(
+            Finding::new("followers", link)
+                .problem("It gets no writes. See docs/reference/replicas.md."),
+        ),
+        _ => None,
+    }
+}
+
+fn of_source(status: &Status) -> Finding {
     let found = format!("from {}, {}", status.text("source"), status.line());
     let finding = Finding::new("migration", found);
-    Some(if status.text("state") == "stopped" {
+    if status.number("partial") != 0 {
+        finding.problem("The data is incomplete until the full sync has finished.")
+    } else if status.text("state") == "stopped" || !status.text("error").is_empty() {
         finding.problem("The data is falling behind. See docs/guides/live-migration.md.")
     } else if status.number("exceeds_maxmemory") != 0 {
         finding.problem("The data exceeds maxmemory. Raise that before the takeover.")
@@ -24,10 +47,10 @@ pub(super) fn examine(env: &Environment) -> Option<Finding> {
         finding.problem(&format!("Not ready for a promotion: {}.", status.text("warning")))
     } else {
         finding.advise("Clients cannot write until REPLICAOF NO ONE.")
-    })
+    }
 }
 
-fn ask(env: &Environment) -> Outcome<Option<Status>> {
+fn ask(env: &Environment) -> Outcome<Option<(Option<Status>, String)>> {
     let value = |name| env.value(table::get(name));
     let mut endpoint = Endpoint::default();
     match (value("unix-socket")?.text(), value("port")?.integer::<u16>()) {
@@ -43,5 +66,6 @@ fn ask(env: &Environment) -> Outcome<Option<Status>> {
     connection.set_timeout(Some(TIMEOUT))?;
     let own = groups::list(&mut connection)?.into_iter().find(|group| group.is_own);
     own.map_or(Ok(()), |group| group.choose(&mut connection))?;
-    Status::ask(&mut connection)
+    let info = text(&connection.ask(&["INFO", "replication"])?).into();
+    Ok(Some((Status::ask(&mut connection)?, info)))
 }

@@ -96,6 +96,6 @@ fn examine(mut arguments: Vec<String>, findings: &mut Vec<Finding>) -> Result<()
     findings.extend(metrics::zone_majority(&metrics));
     findings.extend(archive::examine(&settings, running.as_ref()));
     findings.extend(libraries::examine());
-    findings.extend(migration);
+    findings.extend(migration.into_iter().flatten());
     Ok(())
 }

@@ -9,7 +9,7 @@ use std::fmt::Write;
 use ferric_config::reference;
 
 use crate::start::STARTING;
-use crate::{arguments, bench, cli, doctor, export, health, import, restore, verify};
+use crate::{arguments, bench, cli, doctor, export, health, import, restore, switchover, verify};
 
 /// A command's name, its line in a list of commands, and its help.
 type Topic = (&'static str, &'static str, &'static str);
@@ -31,6 +31,7 @@ const CLIENTS: &[Topic] = &[
     ("import", "load data from a Redis file, or follow a running Redis", import::HELP),
     ("export", "write an RDB file for Redis or Valkey", export::HELP),
     ("verify", "compare two servers key by key", verify::HELP),
+    ("switchover", "move the writes to a standby or a Redis replica", switchover::HELP),
     ("bench", "benchmark a server, or compare two", bench::HELP),
 ];
 

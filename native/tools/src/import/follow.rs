@@ -5,6 +5,7 @@ use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use ferric_resp::Value;
+use ferric_server::replicaof::key_count;
 use lexopt::{Parser, ValueExt};
 
 use super::options::{Options, password};
@@ -13,7 +14,7 @@ use crate::client::command::encode;
 use crate::client::{Connection, Endpoint, groups, pairs, text};
 use crate::{EXIT_FAILED, EXIT_OK, EXIT_PROBLEM, Outcome, print};
 
-pub(super) const COMMAND: &str = "FERRICSTORE.FOLLOW";
+pub(crate) const COMMAND: &str = "FERRICSTORE.FOLLOW";
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time between two progress lines when the output is not a terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
@@ -38,7 +39,7 @@ pub(crate) struct Follow {
 
 impl Follow {
     /// Applies an option and reads its value. Returns false if it is not a `--follow` option.
-    pub(super) fn take(&mut self, option: &str, parser: &mut Parser) -> Outcome<bool> {
+    pub(crate) fn take(&mut self, option: &str, parser: &mut Parser) -> Outcome<bool> {
         match option {
             "--follow" => {
                 self.source.take_address(&parser.value()?.string()?)?;
@@ -65,7 +66,7 @@ impl Follow {
         self.until_synced || !self.skips.is_empty()
     }
 
-    pub(super) fn start_command(
+    pub(crate) fn start_command(
         &self,
         (host, port): (&str, u16),
         replace: bool,
@@ -200,6 +201,9 @@ fn start_and_watch(
     screen: &mut Screen,
 ) -> Outcome<(Status, &'static str)> {
     let is_new = Status::ask(&mut connection)?.is_none();
+    if options.replace {
+        announce_replacement(&mut connection);
+    }
     let source = options.follow.source.host_and_port();
     connection.send(&encode(&options.follow.start_command(source, options.replace)?))?;
     if let error @ Value::Error(_) = connection.reply()? {
@@ -228,6 +232,17 @@ fn start_and_watch(
         }
         last = status;
         std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+fn announce_replacement(connection: &mut Connection) {
+    match connection.ask(&["INFO", "keyspace"]).map(|info| key_count(&text(&info))) {
+        Ok(0) => {}
+        Ok(keys) => eprintln!(
+            "a full copy replaces the {keys} keys of this server; until it is complete, \
+             {COMMAND} ROLLBACK brings them back"
+        ),
+        Err(error) => eprintln!("cannot count the keys that a full copy replaces: {error}"),
     }
 }
 

@@ -7,9 +7,10 @@ use std::time::Duration;
 use lexopt::{Parser, ValueExt};
 
 use crate::Outcome;
-use crate::arguments::{Arg, next_arg, value_of};
+use crate::arguments::value_of;
 use crate::client::Endpoint;
-use crate::import::options::{databases, password};
+use crate::client::pair::Pair;
+use crate::import::options::databases;
 
 pub(crate) const HELP: &str = "\
 verify [options] A B
@@ -70,16 +71,9 @@ pub(super) fn parse(args: &[OsString]) -> Outcome<Option<Options>> {
         json: false,
         progress: false,
     };
-    let (mut addresses, mut shared_tls) = (Vec::new(), Vec::new());
+    let mut pair = Pair::default();
     let mut parser = Parser::from_args(args);
-    while let Some(arg) = next_arg(&mut parser)? {
-        let option = match arg {
-            Arg::Option(option) => option,
-            Arg::Other(address) => {
-                addresses.push(address.into_string().map_err(|_| "an address is not UTF-8")?);
-                continue;
-            }
-        };
+    while let Some(option) = pair.next_option(&mut parser)? {
         match &*option {
             "--help" | "-h" => return Ok(None),
             "--db" => options.databases.extend([databases(&parser.value()?.string()?)?]),
@@ -96,51 +90,14 @@ pub(super) fn parse(args: &[OsString]) -> Outcome<Option<Options>> {
             "--show" => options.show = value_of(&option, &mut parser)?,
             "--json" => options.json = true,
             "--progress" => options.progress = true,
-            "--cacert" | "--cert" | "--key" => shared_tls.push((option, parser.value()?)),
-            _ => take_for_one(&mut options.endpoints, &option, &mut parser)?,
+            _ => pair.take(option, &mut parser)?,
         }
     }
-    if addresses.len() != 2 {
-        return Err("expected two servers, A and B; see --help".into());
-    }
-    for (endpoint, address) in options.endpoints.iter_mut().zip(&addresses) {
-        endpoint.take_address(address)?;
-        if endpoint.db != 0 {
-            return Err("a URL must not name a database: use --db A:B".into());
-        }
-    }
-    for (option, path) in shared_tls {
-        if options.endpoints.iter().all(|endpoint| endpoint.tls.is_none()) {
-            return Err(format!("{option} needs a rediss:// URL").into());
-        }
-        for tls in options.endpoints.iter_mut().filter_map(|endpoint| endpoint.tls.as_mut()) {
-            let file = match &*option {
-                "--cacert" => &mut tls.authorities,
-                "--cert" => &mut tls.certificate,
-                _ => &mut tls.key,
-            };
-            file.get_or_insert_with(|| path.clone().into());
-        }
+    options.endpoints = pair.finish()?;
+    if options.endpoints.iter().any(|endpoint| endpoint.db != 0) {
+        return Err("a URL must not name a database: use --db A:B".into());
     }
     Ok(Some(options))
-}
-
-/// Applies an option `--a-NAME` or `--b-NAME`.
-fn take_for_one([a, b]: &mut [Endpoint; 2], option: &str, parser: &mut Parser) -> Outcome<()> {
-    let unknown = || format!("unknown option {option}; see --help").into();
-    let (endpoint, name) = match option.split_at_checked(4) {
-        Some(("--a-", name)) => (a, name),
-        Some(("--b-", name)) => (b, name),
-        _ => return Err(unknown()),
-    };
-    match name {
-        "password" => endpoint.password = Some(password(parser.value()?.string()?)?),
-        "user" | "cacert" | "cert" | "key" | "sni" => {
-            endpoint.take(&format!("--{name}"), parser)?
-        }
-        _ => return Err(unknown()),
-    }
-    Ok(())
 }
 
 #[cfg(test)]

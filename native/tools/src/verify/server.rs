@@ -99,6 +99,9 @@ impl Server {
             is_sharded: groups::is_sharded(&info),
             is_ferricstore: field("ferricstore_version:").is_some(),
         };
+        if field("migration_partial:").is_some_and(|it| it == "1") {
+            return Err(self.failure("its full sync is incomplete; compare it afterwards", false));
+        }
         if self.identity.is_sharded && is_cluster {
             let why = "the Redis Cluster port shows only one group; use the ordinary port";
             return Err(self.failure(why, false));

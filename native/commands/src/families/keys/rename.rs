@@ -9,10 +9,15 @@ use crate::fault::{Fault, Outcome};
 use crate::field_expiry::FieldExpiry;
 use crate::idle_times::IdleTimes;
 use crate::notifications::{Class, Events};
+use crate::renames;
 use crate::stored::Lookup;
 
 /// `RENAME key newkey`
 pub fn rename(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    renames::noting(ctx, args[1], &|ctx| rename_over(ctx, args))
+}
+
+fn rename_over(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (source, target) = (ctx.key(args[1]), ctx.key(args[2]));
     let lookup = Lookup::new(ctx);
     let mut locked = ctx.access.acquire_all([&source, &target])?;
@@ -30,6 +35,10 @@ pub fn rename(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `RENAMENX key newkey`
 pub fn renamenx(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    renames::noting(ctx, args[1], &|ctx| rename_unless_taken(ctx, args))
+}
+
+fn rename_unless_taken(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (source, target) = (ctx.key(args[1]), ctx.key(args[2]));
     let lookup = Lookup::new(ctx);
     let mut locked = ctx.access.acquire_all([&source, &target])?;
@@ -49,6 +58,10 @@ pub fn renamenx(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `MOVE key db [REPLACE]`
 pub fn move_key(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    renames::noting(ctx, args[1], &|ctx| move_to_database(ctx, args))
+}
+
+fn move_to_database(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let replaces = match args[3..] {
         [] => false,
         [option] if is_option(option, "REPLACE") => true,

@@ -135,9 +135,22 @@ static ARCHIVE: &[Command] = &[
 static FOLLOW: &[Command] = &[
     HELP,
     Command { name: "resume", arity: -2, summary: "Continues a stopped migration.", ..ON_LEADER },
+    Command {
+        name: "rollback",
+        arity: 2,
+        summary: "Brings back the data that an incomplete full copy has replaced.",
+        complexity: "O(N) with N bytes of that data",
+        ..ON_LEADER
+    },
     Command { name: "start", arity: -4, summary: "Follows a Redis or Valkey server.", ..ON_LEADER },
     Command { name: "status", arity: 2, summary: "Returns the progress and lag.", ..ON_LEADER },
     Command { name: "stop", arity: -2, summary: "Takes over from the source.", ..ON_LEADER },
+    Command {
+        name: "switch",
+        arity: -3,
+        summary: "Internal: one step of `ferricstore switchover`.",
+        ..ON_LEADER
+    },
 ];
 
 static TOKEN: &[Command] = &[

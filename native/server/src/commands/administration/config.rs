@@ -8,6 +8,7 @@ use ferric_values::pattern::{self, is_option};
 
 use crate::base::clock::steady_ms;
 use crate::commands::replicaof::store_login;
+use crate::features::replicas::consent;
 use crate::node::catalog::changes as catalog;
 use crate::node::catalog::has_catalog;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, external_counters};
@@ -120,6 +121,12 @@ fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     store_login(ctx, &pairs)?;
     catalog::set_parameters(ctx, &pairs)?;
+    if pairs.iter().any(|(name, _)| is_option(name, "serve-replicas")) {
+        server.node.replicas.forget_gone();
+        if config.tunables().serves_replicas() && server.serves() {
+            consent::give(server, ctx.access)?;
+        }
+    }
     ctx.caller.server.limit_tracking();
     // The rest of the pipeline shares this encoder.
     ctx.reply.set_double_format(config.redis_version().double_format());

@@ -353,6 +353,7 @@ fn replication(text: &mut Text, ctx: &mut Context<'_, '_>) {
     let served = ctx.caller.server.node.replicas.describe(ctx.caller.server.engine().written());
     if ctx.caller.server.config().tunables().serves_replicas() {
         text.field("served_replicas", served.len());
+        text.field("absent_replicas", ctx.caller.server.node.replicas.absent().join(" "));
     }
     for (n, line) in served.iter().enumerate() {
         text.line(format_args!("served_replica{n}:{line}"));

@@ -11,6 +11,7 @@ use ferric_sharding::Phase;
 use ferric_values::pattern::is_option;
 
 use crate::base::clock::steady_ms;
+use crate::commands::export::refuse_partial_copy;
 use crate::node::catalog::has_catalog;
 use crate::node::catalog::node::catalog_files;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, engine_stats};
@@ -68,6 +69,7 @@ fn backup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let group = routes.record.id();
     let mut path = PathBuf::from(path);
     if ctx.caller.session.job().is_none() {
+        refuse_partial_copy(server)?;
         // Restored, such a record would lead to the original cluster's new group.
         if routes.record.split.as_ref().is_some_and(|it| matches!(it.phase, Phase::HandedOver(_))) {
             return Err(format!("TRYAGAIN group {group} is finishing a split").into());

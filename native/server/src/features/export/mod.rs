@@ -25,6 +25,7 @@ use crate::base::clock::wall_clock_us;
 use crate::base::machine::{shards, threads};
 use crate::state::export::MAX_READING_BYTES;
 use crate::state::export::summary::{Error, Summary};
+use crate::state::replicaof::records::Position;
 use walk::Source;
 
 pub use ferric_commands::families::dump::{Flavor, Target};
@@ -63,10 +64,36 @@ impl Request {
 /// # Errors
 /// See [`Error`]. The output written to `sink` is then incomplete.
 pub fn export_directory(
-    mut options: Options,
+    options: Options,
     request: Request,
     sink: Box<dyn Write + Send>,
 ) -> Result<Summary, Error> {
+    open_directory(options)?.write(request, sink)
+}
+
+/// Whether a backup or a stopped store is in the middle of a full sync.
+///
+/// # Errors
+/// It cannot be read.
+pub fn is_incomplete_copy(options: Options) -> Result<bool, Error> {
+    Ok(open_directory(options)?.position()?.data.is_partial())
+}
+
+/// Opens a copy of a store. Returns its position, and a function that writes the snapshot that a
+/// standby would get of it.
+pub(crate) fn open_for_standby(
+    options: &Options,
+    databases: u16,
+) -> Result<(Position, impl FnOnce(std::io::PipeWriter) -> Result<(), String> + use<>), String> {
+    let source = open(options, databases).map_err(|error| error.to_string())?;
+    let source = Source { is_for_standby: true, is_extended: true, now_ms: 0, ..source };
+    let position = source.position().map_err(|error| error.to_string())?;
+    Ok((position, move |sink| {
+        source.write(Request::SNAPSHOT, Box::new(sink)).map(drop).map_err(|it| it.to_string())
+    }))
+}
+
+fn open_directory(mut options: Options) -> Result<Source, Error> {
     options.max_memory = MAX_READING_BYTES;
     let mut opened = open(&options, DATABASE_COUNTS[0]);
     for databases in &DATABASE_COUNTS[1..] {
@@ -75,7 +102,7 @@ pub fn export_directory(
             opened = open(&options, *databases);
         }
     }
-    opened.map_err(Error::failed)?.write(request, sink)
+    opened.map_err(Error::failed)
 }
 
 fn open(options: &Options, databases: u16) -> Result<Source, OpenError> {
@@ -86,6 +113,7 @@ fn open(options: &Options, databases: u16) -> Result<Source, OpenError> {
         databases,
         now_ms,
         is_for_standby: false,
+        is_extended: false,
         cancelled: options.cancelled.clone(),
     })
 }

@@ -102,6 +102,7 @@ impl Task {
         let mut source = super::open(&options, databases).map_err(Error::failed)?;
         if let Destination::Replica(plan) = &destination {
             source.is_for_standby = plan.standby.is_some();
+            source.is_extended = plan.is_extended;
             // The log may yet renew what has expired by now, and otherwise deletes it.
             source.now_ms = 0;
         }

@@ -18,7 +18,7 @@ use crate::node::standby::{self, Message};
 use crate::state::export::LIST_NODE;
 use crate::state::export::summary::{Error, Losses, Summary, beyond_databases, key_name};
 use crate::state::groups;
-use crate::state::replicaof::records::is_partial_copy;
+use crate::state::replicaof::records::{Position, stored_position};
 use crate::state::replicas::Plan;
 use crate::state::scripts::load::check_for_redis;
 use crate::state::scripts::stored;
@@ -31,6 +31,8 @@ pub(super) struct Source {
     pub databases: u16,
     pub now_ms: u64,
     pub is_for_standby: bool,
+    /// See [`Plan::is_extended`].
+    pub is_extended: bool,
     pub cancelled: Arc<AtomicBool>,
 }
 
@@ -42,6 +44,7 @@ struct Walk {
     /// The group's slots, while its store has keys of other groups.
     owned: Option<SlotSet>,
     losses: Losses,
+    is_extended: bool,
 }
 
 impl Source {
@@ -53,8 +56,7 @@ impl Source {
     ) -> Result<Summary, Error> {
         let (engine, now_ms, target) = (self.store.engine(), self.now_ms, request.target);
         // A server checks this too, but before it has caught up and made its copy.
-        let unknown = |why| Error::Failed(format!("cannot read the migration's state: {why:?}"));
-        if is_partial_copy(engine, now_ms).map_err(unknown)? {
+        if self.position()?.data.is_partial() {
             return Err(Error::failed(
                 "the full sync of the live migration is incomplete; let the server finish it, or \
                  keep the incomplete data with FERRICSTORE.FOLLOW STOP FORCE",
@@ -78,7 +80,15 @@ impl Source {
         let encoding = Encoding { target, list_node: LIST_NODE, now_ms };
         let (owned, losses) =
             (record.has_foreign_keys().then(|| record.slots.clone()), Losses::default());
-        let mut walk = Walk { request, encoding, writer, keys: 0, owned, losses };
+        let mut walk = Walk {
+            request,
+            encoding,
+            writer,
+            keys: 0,
+            owned,
+            losses,
+            is_extended: self.is_extended,
+        };
         for db in (0..self.databases).filter(|_| !request.is_functions_only) {
             self.write_database(&mut walk, db)?;
         }
@@ -90,6 +100,12 @@ impl Source {
         walk.writer.end_file().map_err(|error| Error::Failed(format!("cannot write: {error}")))?;
         let (group, slots) = (record.id, record.is_sharded().then_some(record.slots));
         Ok(Summary { keys: walk.keys, libraries: libraries.len() as u64, left_out, slots, group })
+    }
+
+    /// The default if the store follows no server.
+    pub(super) fn position(&self) -> Result<Position, Error> {
+        let unknown = |why| Error::Failed(format!("cannot read the migration's state: {why:?}"));
+        Ok(stored_position(self.store.engine(), self.now_ms).map_err(unknown)?.unwrap_or_default())
     }
 
     fn libraries(&self) -> Result<Vec<Vec<u8>>, Error> {
@@ -206,6 +222,12 @@ impl Walk {
             return Ok(());
         }
         self.keys += 1;
+        if self.is_extended && standby::values::needs_stored_form(entry) {
+            return Ok(standby::values::encode(key, entry, pages, &mut |message| {
+                self.writer.auxiliary(standby::OPTION, message);
+                !self.writer.has_failed()
+            })?);
+        }
         self.writer.key(key, entry.meta.expiry_ms);
         write_value(&mut self.writer, entry, pages, self.encoding)
     }

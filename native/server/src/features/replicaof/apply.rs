@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock, Weak, mpsc};
 use std::time::Duration;
 
 use ferric_commands::table::{CommandEntry, Trait, entries, keys_of};
-use ferric_engine::WorkingSet;
+use ferric_engine::{NumberedPage, PageImport, WorkingSet};
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::thread;
 
@@ -18,6 +18,7 @@ use super::{End, Hooks, slots, standby};
 use crate::base::errors::OwnError;
 use crate::base::progress::Next;
 use crate::execution::nested::nested;
+use crate::node::catalog::explain;
 use crate::node::context::{Args, Context, Fault, Handler, HandlerTable, Outcome, Rerun};
 use crate::node::server::Server;
 use crate::node::session::Session;
@@ -25,6 +26,7 @@ use crate::state::clients::{Peer, Transport};
 use crate::state::replicaof::connection::Connection;
 use crate::state::replicaof::records::{Data, Keys, Link, Marked, Position, Records, Source};
 use crate::state::replicaof::{Failure, SourceSession, State, Work, shown};
+use crate::state::replicas::history;
 use crate::state::transactions::Multi;
 
 /// A batch locks all shards, so it is kept to about a millisecond of work.
@@ -36,6 +38,8 @@ const MAX_UNIT_BYTES: usize = 1 << 30;
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum log lines about skipped items, per connection.
 const MAX_LOGGED: u64 = 20;
+/// How often a rollback waits for disk space in a row, which makes about a minute.
+const MAX_ROLLBACK_WAITS: u32 = 300;
 
 /// Commands in *units*, each of which is applied as a whole or not at all.
 #[derive(Default)]
@@ -46,6 +50,8 @@ pub(super) struct Batch {
     marks: Vec<(usize, Marked)>,
     /// The number of items skipped since the last unit ended.
     skipped: u64,
+    /// They keep the pages that have arrived for values among the commands.
+    imports: Vec<PageImport>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -74,6 +80,10 @@ impl Batch {
     /// See [`Reads::start`].
     pub(super) fn start_reads(&self, server: &Server, db: u16) -> (Reads, u16) {
         Reads::start(server, db, &self.commands)
+    }
+
+    pub(super) fn has_units(&self) -> bool {
+        !self.units.is_empty()
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -130,6 +140,8 @@ pub(super) struct Applier<'h> {
     session: Session,
     pub hooks: &'h Hooks,
     logged: u64,
+    /// The waits since the last write that has succeeded.
+    waits: u32,
 }
 
 impl<'h> Applier<'h> {
@@ -152,7 +164,7 @@ impl<'h> Applier<'h> {
             id: position.id,
             directory: server.config().options().data_dir.clone().into(),
         };
-        Applier { store, source: source.into(), position, session, hooks, logged: 0 }
+        Applier { store, source: source.into(), position, session, hooks, logged: 0, waits: 0 }
     }
 
     pub(super) fn store(&self) -> &Store {
@@ -165,6 +177,45 @@ impl<'h> Applier<'h> {
 
     pub(super) fn position(&self) -> &Position {
         &self.position
+    }
+
+    /// Changes are stored with the next batch, or with the end of the attempt.
+    pub(super) fn position_mut(&mut self) -> &mut Position {
+        &mut self.position
+    }
+
+    /// Stores pages at once, so that a batch holds only their root. No key has them until then.
+    pub(super) fn import_pages(
+        &mut self,
+        batch: &mut Batch,
+        first_of: Option<(&[u8], u64)>,
+        pages: &[NumberedPage<'_>],
+    ) -> Result<(), End> {
+        let unexpected = || End::Broken("the pages of a value have arrived out of order".into());
+        if let Some((key, family)) = first_of {
+            let import = self.store.get()?.engine().begin_page_import(key, family);
+            batch.imports.push(import.ok_or_else(unexpected)?);
+        }
+        let import = batch.imports.last().ok_or_else(unexpected)?;
+        let before = self.position.clone();
+        loop {
+            let server = self.store.get()?;
+            let outcome = server.with_access(|access| {
+                access.set_blocking(true);
+                Ok(access.import_pages(import, pages)?)
+            });
+            match outcome {
+                Ok(()) => break,
+                Err(Fault::Rerun(_)) => {
+                    server.wait_for_commit(server.engine().written()).map_err(End::Broken)?
+                }
+                Err(Fault::Full) => self.wait_out("the disk is full")?,
+                Err(fault) => return Err(End::Broken(explain(fault))),
+            }
+        }
+        self.position = before;
+        self.waits = 0;
+        Ok(())
     }
 
     /// Skips an item that cannot be represented, or stops the migration if no SKIP option allows
@@ -233,7 +284,7 @@ impl<'h> Applier<'h> {
     /// Applies the complete units of a batch, and empties it. The store gets `position`, with the
     /// offset of the last unit that was applied.
     pub(super) fn apply(&mut self, batch: &mut Batch, position: &Position) -> Result<(), End> {
-        let Batch { mut commands, units, marks, .. } = std::mem::take(batch);
+        let Batch { mut commands, units, marks, imports: _imports, .. } = std::mem::take(batch);
         let (mut first, mut end, mut skipped) = (0, units.len(), position.skipped);
         while first < units.len() {
             let start = first.checked_sub(1).map_or(0, |before| units[before].end);
@@ -259,6 +310,7 @@ impl<'h> Applier<'h> {
                     work.skipped.iter().for_each(|why| self.log_skipped(why));
                     (first, end, skipped) = (end, units.len(), work.position.skipped);
                     self.position = work.position;
+                    self.waits = 0;
                     self.store.show(&self.position);
                 }
                 Err(Failure::Cancelled) => return Err(End::Cancelled),
@@ -282,10 +334,20 @@ impl<'h> Applier<'h> {
     }
 
     fn wait_out(&mut self, why: &str) -> Result<(), End> {
+        // Only a rollback writes while the link is stopped. Its client waits for an answer.
+        if self.position.link == Link::Stopped {
+            self.waits += 1;
+            thread::sleep(10 * RETRY_INTERVAL);
+            return (self.waits < MAX_ROLLBACK_WAITS).then_some(()).ok_or(End::Broken(why.into()));
+        }
         let connection = self.store.connection().filter(|it| !it.is_draining());
         if self.position.link != Link::Waiting {
             log::warn!("migration: {why}; waiting");
             (self.position.link, self.position.error) = (Link::Waiting, why.into());
+            if self.position.kept != 0 {
+                self.position.error +=
+                    "; FERRICSTORE.FOLLOW RESUME DISCARD deletes the replaced data";
+            }
             self.store.show(&self.position);
         }
         connection.ok_or_else(|| End::Broken(why.into()))?;
@@ -428,7 +490,9 @@ fn transact(ctx: &mut Context<'_, '_>, work: &mut Work) -> Result<Result<(), Fai
             }
             reply => reply.strip_prefix(b"-"),
         };
-        if let Some(error) = error {
+        if error.is_some_and(|it| it.starts_with(b"TRYAGAIN ")) {
+            return Ok(Err(Failure::Temporary("a value is unavailable")));
+        } else if let Some(error) = error {
             let (name, message) = describe(entry, &args, error);
             if !work.source.is_skipped(&name) {
                 return Ok(Err(Failure::Command { at: Some(at), name, message }));
@@ -448,11 +512,18 @@ fn transact(ctx: &mut Context<'_, '_>, work: &mut Work) -> Result<Result<(), Fai
     }
     // The records' shards are locked, so a takeover comes before this batch or after it.
     let mut locked = keys.lock(ctx.access)?;
-    if keys.read_position(&mut locked)?.map(|stored| stored.id) != Some(position.id) {
+    let Some(stored) = keys.read_position(&mut locked)?.filter(|it| it.id == position.id) else {
         return Ok(Err(Failure::Cancelled));
+    };
+    if position.link == Link::Streaming {
+        position.kept = 0;
+        position.may_discard = false;
     }
     keys.write_position(&mut locked, position.clone())?;
     drop(locked);
+    if position.data.is_partial() && !stored.data.is_partial() {
+        history::begin_generation(ctx.access, ctx.caller.server.engine())?;
+    }
     ctx.access.commit()?;
     work.position = position;
     Ok(Ok(()))

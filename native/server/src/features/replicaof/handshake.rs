@@ -4,12 +4,12 @@ use std::io::{BufRead, Read};
 
 use super::apply::Applier;
 use super::standby::Standby;
-use super::standby::admission::{admit, needs_copy};
+use super::standby::admission::{admit, follow_successor, needs_copy, note_offer};
 use super::{End, slots};
 use crate::base::clock::wall_clock_us;
-use crate::node::standby::{Greeting, OPTION};
+use crate::node::standby::{Greeting, LACKS_WRITES, OPTION, RECEIPT_OPTION};
 use crate::state::replicaof::connection::Connection;
-use crate::state::replicaof::records::{Consent, Data, Link, Position};
+use crate::state::replicaof::records::{Consent, Data, Link, NO_ID, Position};
 use crate::state::replicaof::shown;
 use crate::state::replicaof::spool::Input;
 
@@ -22,6 +22,8 @@ pub(super) struct FullSync {
     pub offset: u64,
     /// The source's number of keys, if it reports them.
     pub keys: Option<u64>,
+    /// See [`Greeting::receipt`].
+    pub receipt: String,
 }
 
 /// Sends a command, and returns its reply: a string, or the text of an error.
@@ -82,6 +84,8 @@ fn with_ferricstore(
     info: Option<&str>,
     greeting: Greeting,
 ) -> Result<(Option<FullSync>, Option<Standby>), End> {
+    follow_successor(applier, &greeting)?;
+    note_offer(applier.position_mut(), &greeting.history);
     let mut position = applier.position().clone();
     let cursor = admit(applier, &greeting)?;
     applier.become_standby();
@@ -93,15 +97,35 @@ fn with_ferricstore(
         }
     }
     let standby = Some(Standby::new(&greeting, position.marked.clone()));
+    if greeting.is_extended {
+        // A copy gives up writes that the source lacks only if its operator has been told of them.
+        let is_waived = position.is_ahead && position.may_copy_any()
+            || position.replication_id != greeting.history;
+        let receipt = if is_waived { "" } else { &position.marked.receipt };
+        let answer = ask(&[b"REPLCONF", RECEIPT_OPTION.as_bytes(), receipt.as_bytes()])?;
+        answer.map_err(|why| refusal("REPLCONF", Some(&why)))?;
+    }
     let answer = ask(&[b"PSYNC", cursor.as_deref().unwrap_or("?").as_bytes(), next.as_bytes()])?;
     let answer = answer.map_err(|why| match why.strip_prefix("NOCURSOR ") {
-        Some(why) => needs_copy(&shown(why.as_bytes())),
+        Some(why) => {
+            applier.position_mut().is_ahead = why == LACKS_WRITES;
+            applier.position_mut().may_copy = false;
+            needs_copy(&shown(why.as_bytes()))
+        }
         None => refusal("PSYNC", Some(&why)),
     })?;
     match (&answer.split(' ').collect::<Vec<_>>()[..], cursor) {
         (["FULLRESYNC", _, "0"], None) => {
             let replication_id = greeting.history;
-            Ok((Some(FullSync { replication_id, offset: 0, keys: info.map(keys) }), standby))
+            Ok((
+                Some(FullSync {
+                    replication_id,
+                    offset: 0,
+                    receipt: greeting.receipt,
+                    keys: info.map(key_count),
+                }),
+                standby,
+            ))
         }
         (["CONTINUE", ..], Some(_)) => {
             record_continuation(applier, greeting.history).map(|()| (None, standby))
@@ -115,7 +139,10 @@ fn with_redis(
     ask: &mut Ask<'_>,
     info: Option<&str>,
 ) -> Result<Option<FullSync>, End> {
-    if applier.position().is_standby && !applier.position().may_copy_any() {
+    note_offer(applier.position_mut(), "redis");
+    if applier.position().handover.is_some() {
+        return Err(End::stopped(super::CUT_BACK));
+    } else if applier.position().is_standby && !applier.position().may_copy_any() {
         return Err(needs_copy("the source is no longer a FerricStore server"));
     }
     let own_slots = slots::of_group(&*applier.store().get()?);
@@ -143,7 +170,9 @@ fn with_redis(
     applier.set_json_version(json_version(info));
     let position = applier.position().clone();
     let (id, next) = match position.data {
-        Data::Copy => (position.replication_id.as_str(), (position.offset + 1).to_string()),
+        Data::Copy if position.replication_id != NO_ID => {
+            (position.replication_id.as_str(), (position.offset + 1).to_string())
+        }
         _ => ("?", "-1".to_owned()),
     };
     let answer = ask(&[b"PSYNC", id.as_bytes(), next.as_bytes()])?;
@@ -153,11 +182,16 @@ fn with_redis(
         ["FULLRESYNC", id, offset] if is_id(id) => {
             let offset = offset.parse::<i64>().ok().and_then(|it| it.try_into().ok());
             let offset = offset.ok_or_else(|| unexpected(answer.as_bytes()))?;
-            return Ok(Some(FullSync { replication_id: id.into(), offset, keys: info.map(keys) }));
+            return Ok(Some(FullSync {
+                replication_id: id.into(),
+                offset,
+                receipt: String::new(),
+                keys: info.map(key_count),
+            }));
         }
-        ["CONTINUE"] if position.data == Data::Copy => id.to_owned(),
+        ["CONTINUE"] if id != "?" => id.to_owned(),
         // After its own failover or restart, the source has another ID for the same history.
-        ["CONTINUE", id] if position.data == Data::Copy && is_id(id) => id.to_owned(),
+        ["CONTINUE", new] if id != "?" && is_id(new) => new.to_owned(),
         _ => return Err(unexpected(answer.as_bytes())),
     };
     record_continuation(applier, replication_id).map(|()| None)
@@ -173,6 +207,7 @@ fn record_continuation(applier: &mut Applier<'_>, replication_id: String) -> Res
         partial_syncs,
         consent: Consent::Similar,
         may_copy: false,
+        is_ahead: false,
         ..position
     })
 }
@@ -226,7 +261,8 @@ fn json_version(info: Option<&str>) -> u32 {
     rest.and_then(|rest| rest.split(',').next()?.parse().ok()).unwrap_or(20899)
 }
 
-fn keys(info: &str) -> u64 {
+/// The number of keys in all databases, by a server's INFO.
+pub fn key_count(info: &str) -> u64 {
     let count = |line: &str| {
         let (_, rest) = line.strip_prefix("db")?.split_once(":keys=")?;
         rest.split(',').next()?.parse::<u64>().ok()

@@ -15,6 +15,7 @@ mod apply;
 mod connection;
 mod handshake;
 mod prefetch;
+pub(crate) mod replaced;
 mod slots;
 pub(crate) mod snapshot;
 mod standby;
@@ -34,11 +35,13 @@ use ferric_runtime::thread;
 use crate::node::context::Fault;
 use crate::node::opening::Current;
 use crate::node::server::Server;
+use crate::node::standby::absence;
 use crate::state::replicaof::records::{Keys, Link, Position, Records, Source};
 use crate::state::replicaof::{State, shown};
 use apply::Applier;
 
 pub use connection::Tls;
+pub use handshake::key_count;
 pub use slots::Shard;
 pub(crate) use status::as_replica;
 pub use status::{Field, Status, migration_status};
@@ -46,6 +49,10 @@ pub use status::{Field, Status, migration_status};
 /// How often a node without a link polls the records, and the initial delay between attempts.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
+
+/// The status of a store that has handed over to a Redis replica.
+pub(crate) const CUT_BACK: &str = "this store is fenced for a switchover to Redis, and keeps its \
+    data; to replace that by Redis's, run FERRICSTORE.FOLLOW RESUME RESYNC";
 
 /// The two directions of a connection.
 pub type Halves = (Box<dyn Read + Send>, Box<dyn Write + Send>);
@@ -109,6 +116,8 @@ fn supervise(current: &Current, hooks: &Hooks) {
         if server.engine().is_closed() && !server.is_clustered() {
             return;
         }
+        replaced::release(&server);
+        absence::refresh(&server);
         let (state, records) = (Arc::clone(&server.node.migration), load(&server));
         let id = records.as_ref().map(|it| it.position.id);
         let records = records.filter(|it| it.position.link != Link::Stopped && server.leads());

@@ -2,10 +2,10 @@
 //!
 //! The first copy goes into emptied databases. A later one overwrites the earlier copy key by key,
 //! and deletes the remaining keys at the end. Readers then never miss a key that the source still
-//! has, and a source that fails halfway does not destroy the only copy.
+//! has. Either way, the [replaced] data is kept until the copy is complete.
 
 use std::hash::BuildHasher;
-use std::io::Read;
+use std::io::{BufRead, Read};
 use std::ops::Range;
 
 use ferric_commands::families::dump::knows_module;
@@ -21,7 +21,7 @@ use ferric_search::Definition;
 use super::End;
 use super::apply::{Applier, Batch};
 use super::handshake::{FullSync, line, unexpected};
-use super::standby;
+use super::{replaced, standby};
 use crate::base::clock::wall_clock_us;
 use crate::node::context::{Args, Fault};
 use crate::node::server::Server;
@@ -62,10 +62,9 @@ pub(super) fn load(
     let held = server.with_access(|access| content_counts(&server, access));
     let (own_keys, own_libraries) = held.map_err(|_| End::Cancelled)?;
     let (old, databases) = (applier.position().clone(), server.databases());
-    let max_whole_stream_bytes = server.config().options().tuning.max_whole_stream_bytes;
     drop(server);
-    let is_related =
-        old.replication_id == sync.replication_id || (own_keys, own_libraries) == (0, 0);
+    let is_empty = (own_keys, own_libraries) == (0, 0);
+    let is_related = old.replication_id == sync.replication_id || is_empty && old.kept == 0;
     // A standby has been admitted by stricter rules.
     let is_standby = applier.is_standby();
     let consent = if is_related || is_standby { Consent::Anything } else { old.consent };
@@ -73,6 +72,7 @@ pub(super) fn load(
     log::info!("migration: full sync from {}", applier.source().address());
     let first_mark = Marked { current_at_ms: wall_clock_us() / 1000, ..Marked::default() };
     applier.record(Position {
+        kept: if old.data.is_partial() && !old.may_discard { old.kept } else { 0 },
         sync_bytes: 0,
         sync_total_bytes: 0,
         sync_keys: 0,
@@ -86,12 +86,21 @@ pub(super) fn load(
     // Keeps the source from timing out, and makes it send its commands to the spool meanwhile.
     connection.acknowledge(0);
     let (len, mark) = header(input)?;
+    if !is_empty && !old.data.is_partial() {
+        log::warn!("migration: the full sync replaces the {own_keys} keys of this store");
+        if !old.may_discard {
+            replaced::keep(applier, len)?;
+        }
+    }
 
     let mut position = Position { sync_total_bytes: len, skipped: 0, ..applier.position().clone() };
     let overwrites = matches!(old.data, Data::Copy | Data::Mixed);
     position.data = if overwrites { Data::Mixed } else { Data::Partial };
     position.is_standby = is_standby;
     position.may_copy = false;
+    position.is_ahead = false;
+    // A repeated attempt must not copy a source that has been rolled back since.
+    position.marked.receipt.clone_from(&sync.receipt);
     if !is_standby {
         position.marked = Marked::default();
     }
@@ -99,25 +108,7 @@ pub(super) fn load(
         (position.replication_id, position.consent) =
             (sync.replication_id.clone(), Consent::Similar);
     }
-    let names = (overwrites || is_standby).then(Names::default);
-    let (batch, libraries) = Default::default();
-    // A standby gets the definitions as a record.
-    let indexes = (!is_standby).then(Vec::new);
-    let mut loader = Loader {
-        applier,
-        batch,
-        position,
-        names,
-        libraries,
-        indexes,
-        db: 0,
-        stream_db: 0,
-        max_whole_stream_bytes,
-    };
-    if !overwrites {
-        loader.run(&[b"FLUSHALL"])?;
-    }
-    loader.select(0)?;
+    let mut loader = Loader::begin(applier, position)?;
     let mut reader = Reader::new(&mut *input)?;
     loader.read(&mut reader)?;
     loader.position.sync_bytes = reader.position();
@@ -142,12 +133,47 @@ pub(super) fn load(
         Position { replication_id, offset, consent: Consent::Similar, ..loader.position };
     // A standby's copy is complete at the first mark, which follows the users.
     if is_standby {
-        standby::forget_own_standbys(applier.store())?;
+        standby::forget_own_standbys(applier.store(), "")?;
     } else {
         position.data = Data::Copy;
         position.link = Link::Streaming;
     }
     log::info!("migration: the full sync of {} keys is complete", position.sync_keys);
+    applier.record(position)
+}
+
+/// Replaces the store's data by a snapshot of what it had at the position `old`.
+pub(super) fn load_replaced(
+    applier: &mut Applier<'_>,
+    input: impl BufRead,
+    old: Position,
+) -> Result<(), End> {
+    const ROLLED_BACK: &str = "the data from before the full copy is back; accept writes with \
+        REPLICAOF NO ONE, or copy again with FERRICSTORE.FOLLOW RESUME RESYNC";
+    let server = applier.store().get()?;
+    applier.become_standby();
+    let position = Position { data: Data::Partial, sync_keys: 0, ..applier.position().clone() };
+    let mut loader = Loader::begin(applier, position)?;
+    // The flush alone needs no space, and frees what the rest needs.
+    loader.flush()?;
+    loader.read(&mut Reader::new(input)?)?;
+    loader.delete_leftovers(server.databases()..server.databases() + 1)?;
+    loader.replace_libraries(server.node.scripts.library_count())?;
+    loader.select(old.db.into())?;
+    loader.flush()?;
+    let position = Position {
+        data: old.data,
+        is_standby: old.is_standby && old.data == Data::Copy,
+        replication_id: old.replication_id,
+        offset: old.offset,
+        skipped: old.skipped,
+        marked: old.marked,
+        consent: Consent::Nothing,
+        may_copy: false,
+        kept: 0,
+        error: ROLLED_BACK.into(),
+        ..loader.position
+    };
     applier.record(position)
 }
 
@@ -200,8 +226,31 @@ struct Loader<'l, 'h> {
     max_whole_stream_bytes: usize,
 }
 
-impl Loader<'_, '_> {
-    fn read(&mut self, reader: &mut Reader<&mut Input<'_>>) -> Result<(), End> {
+impl<'l, 'h> Loader<'l, 'h> {
+    /// Unless the position's data is mixed, the first batch empties the databases.
+    fn begin(applier: &'l mut Applier<'h>, position: Position) -> Result<Loader<'l, 'h>, End> {
+        let overwrites = position.data == Data::Mixed;
+        let tuning = applier.store().get()?.config().options().tuning;
+        let mut loader = Loader {
+            names: (overwrites || applier.is_standby()).then(Names::default),
+            // A standby gets the definitions as a record.
+            indexes: (!applier.is_standby()).then(Vec::new),
+            applier,
+            position,
+            batch: Batch::default(),
+            libraries: Vec::new(),
+            db: 0,
+            stream_db: 0,
+            max_whole_stream_bytes: tuning.max_whole_stream_bytes,
+        };
+        if !overwrites {
+            loader.run(&[b"FLUSHALL"])?;
+        }
+        loader.select(0)?;
+        Ok(loader)
+    }
+
+    fn read(&mut self, reader: &mut Reader<impl BufRead>) -> Result<(), End> {
         loop {
             self.position.sync_bytes = reader.position();
             let is_string = reader.next_string(|name, value| {
@@ -217,7 +266,7 @@ impl Loader<'_, '_> {
                     self.replace_indexes()?;
                     self.select(db)?;
                 }
-                Some(Item::SearchIndexes(_)) if self.position.is_standby => {}
+                Some(Item::SearchIndexes(_)) if self.applier.is_standby() => {}
                 Some(Item::SearchIndexes(indexes)) => self.search_indexes(indexes)?,
                 Some(Item::Key(key)) => self.key(reader, &key)?,
                 Some(Item::Foreign(foreign)) => self.foreign(foreign)?,
@@ -232,7 +281,7 @@ impl Loader<'_, '_> {
         }
     }
 
-    fn key(&mut self, reader: &mut Reader<&mut Input<'_>>, key: &Key) -> Result<(), End> {
+    fn key(&mut self, reader: &mut Reader<impl BufRead>, key: &Key) -> Result<(), End> {
         if let Some(lost) = key.lost {
             self.skip(lost, format!("cannot store {lost}, for the key '{}'", shown(&key.name)))?;
         }
@@ -293,16 +342,28 @@ impl Loader<'_, '_> {
             b"keydb-subexpire-when" => {
                 self.skip("subexpire", "the source has elements with KeyDB's expiry times".into())
             }
-            _ if name == OPTION.as_bytes() && self.position.is_standby => {
-                if let (Message::Record { key, .. }, Some(names)) =
-                    (standby::decode(value)?, &mut self.names)
-                {
-                    names.hashes.push(names.hasher.hash_one((RESERVED, key)));
-                }
-                self.record(value)
-            }
+            _ if name == OPTION.as_bytes() && self.applier.is_standby() => self.message(value),
             _ => Ok(()),
         }
+    }
+
+    fn message(&mut self, message: &[u8]) -> Result<(), End> {
+        match (standby::decode(message)?, &mut self.names) {
+            (Message::Record { key, .. }, Some(names)) => {
+                names.hashes.push(names.hasher.hash_one((RESERVED, key)));
+            }
+            (Message::Value { key, .. }, _) => self.note_key(key),
+            (Message::Pages { key, family, is_first, pages }, _) => {
+                if is_first {
+                    // The pages may need the space of what the batch replaces.
+                    self.flush()?;
+                }
+                let first_of = is_first.then_some((key, family));
+                return self.applier.import_pages(&mut self.batch, first_of, &pages);
+            }
+            _ => {}
+        }
+        self.record(message)
     }
 
     fn record(&mut self, message: &[u8]) -> Result<(), End> {
@@ -451,8 +512,10 @@ impl Loader<'_, '_> {
     }
 
     fn flush(&mut self) -> Result<(), End> {
-        self.applier.apply(&mut self.batch, &self.position)?;
-        self.position.clone_from(self.applier.position());
+        if self.batch.has_units() {
+            self.applier.apply(&mut self.batch, &self.position)?;
+            self.position.clone_from(self.applier.position());
+        }
         Ok(())
     }
 }

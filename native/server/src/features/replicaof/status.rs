@@ -8,6 +8,9 @@ use crate::node::discovery::Service;
 use crate::node::server::Server;
 use crate::state::replicaof::records::{Data, Link, Position, Records};
 
+/// The lag while it is unknown. Unlike 0 or -1, it fails every test for a small lag.
+pub(crate) const UNKNOWN_LAG_MS: u64 = 999_999_999_000;
+
 /// A snapshot of a migration's state.
 pub struct Status {
     pub(crate) host: String,
@@ -51,7 +54,13 @@ pub fn migration_status(server: &Server) -> Option<Status> {
     if let Some(connection) = &view.connection {
         (position.lag_bytes, position.lag_ms) = connection.spool.lag();
     }
-    if position.is_standby {
+    let is_measured = match position.is_standby {
+        true => position.marked.current_at_ms != 0,
+        false => matches!(position.link, Link::Streaming | Link::Waiting),
+    };
+    if position.data != Data::Copy || position.awaits_copy() || !is_measured {
+        position.lag_ms = UNKNOWN_LAG_MS;
+    } else if position.is_standby {
         // After the clock has been set back, the age is unknown, and must not look like 0.
         position.lag_ms = (wall_clock_us() / 1000).abs_diff(position.marked.current_at_ms);
     }
@@ -97,6 +106,7 @@ impl Status {
             ("standby", Number(it.is_standby.into())),
             ("lag_seconds", Number(it.lag_ms / 1000)),
             ("warning", Text(it.marked.warning.clone())),
+            ("partial", Number(self.is_partial().into())),
         ]
     }
 

@@ -93,8 +93,7 @@ impl Stream<'_, '_> {
         if let Some(standby) = &mut self.standby {
             match args {
                 [b"REPLCONF", option, message] if *option == OPTION.as_bytes() => {
-                    let store = self.applier.store();
-                    self.is_in_multi = !standby.receive(store, &mut self.batch, message)?;
+                    self.is_in_multi = !standby.receive(self.applier, &mut self.batch, message)?;
                     return Ok(());
                 }
                 [b"EXEC"] => return Ok(()),
@@ -154,6 +153,7 @@ impl Stream<'_, '_> {
         let position = self.applier.position().clone();
         let outcome = self.applier.apply(batch, &position);
         self.applier.acknowledge(self.connection, self.is_asked)?;
+        super::replaced::release(&*self.applier.store().get()?);
         outcome
     }
 }

@@ -1,4 +1,5 @@
-//! Stores a link's progress with FERRICSTORE.CONSUMER, which a follower forwards to its leader.
+//! Runs commands for a link. It stores its progress with FERRICSTORE.CONSUMER, which a follower
+//! forwards to its leader.
 
 use ferric_engine::Lsn;
 
@@ -19,6 +20,16 @@ pub(super) struct Caller {
 impl Caller {
     /// Must be repeated with the same arguments until it returns the outcome.
     pub(super) fn poll(&mut self, server: &Server, args: [&[u8]; 3]) -> Option<Result<(), String>> {
+        let [action, name, value] = args;
+        self.poll_command(server, &[b"FERRICSTORE.CONSUMER", action, name, value])
+    }
+
+    /// [`Caller::poll`] for any command that replies with a status.
+    pub(super) fn poll_command(
+        &mut self,
+        server: &Server,
+        args: &[&[u8]],
+    ) -> Option<Result<(), String>> {
         if self.written.is_none() {
             match self.call(server, args)? {
                 Ok(written) => self.written = Some(written),
@@ -31,7 +42,7 @@ impl Caller {
         self.written.take_if(|it| server.engine().is_durable(*it)).map(|_| Ok(()))
     }
 
-    fn call(&mut self, server: &Server, args: [&[u8]; 3]) -> Option<Result<Lsn, String>> {
+    fn call(&mut self, server: &Server, args: &[&[u8]]) -> Option<Result<Lsn, String>> {
         let connect = || {
             let address = "replication".into();
             let transport = Transport::Embedded;
@@ -42,10 +53,8 @@ impl Caller {
             Err(reply) => return Some(Err(shown(reply.as_bytes()))),
         };
         session.group = Some(server.groups().routes.load().record.id);
-        let [action, name, value] = args;
         let mut reply = Vec::new();
-        let progress =
-            server.call(session, &[b"FERRICSTORE.CONSUMER", action, name, value], &mut reply, true);
+        let progress = server.call(session, args, &mut reply, true);
         if progress.next == Next::Cold {
             server.engine().fetch(progress.missing, Box::new(|| ()));
         }

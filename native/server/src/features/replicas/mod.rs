@@ -9,6 +9,7 @@
 //! writers do nothing for it, and each transaction leads to a state that the store has had.
 
 mod connection;
+pub(crate) mod consent;
 mod consumer;
 mod edits;
 mod limit;
@@ -17,6 +18,7 @@ mod pipe;
 mod recent;
 mod sender;
 pub(crate) mod standby;
+pub(crate) mod stopping;
 #[cfg(test)]
 mod tests;
 mod translate;
@@ -29,30 +31,20 @@ use ferric_engine::Engine;
 use ferric_engine::feed::Position;
 use ferric_runtime::random::random_u64;
 use ferric_runtime::thread;
-use sha2::{Digest, Sha256};
 
-use crate::node::catalog::explain;
 use crate::node::server::{Node, Server};
 use crate::node::session::Session;
 use crate::state::export::queue::Transfer;
-use crate::state::replicas::link::{End, Link};
-use crate::state::replicas::{MAX_LINKS, Plan, offsets};
+use crate::state::replicas::history::History;
+use crate::state::replicas::link::Link;
+use crate::state::replicas::{MAX_LINKS, Plan};
 use pipe::Pipe;
 
 /// Leaders of earlier versions log no tombstones for expired keys.
 const CLUSTER_VERSION: u32 = 5;
-/// A replication ID is this mark, 16 digits for the store's history, and 16 random ones.
-const ID_MARK: &str = "fe771c00";
 /// A link's backlog takes at most a 32nd of the memory budget, within these limits.
 const MIN_BACKLOG_BYTES: u64 = 2 << 20;
 const MAX_BACKLOG_BYTES: u64 = 16 << 20;
-
-/// Why a replica may have the better copy, and how an operator overrules that.
-const OTHER_STORE: &str =
-    "the replica has the data of another store, or of this one before it was lost or restored";
-const OLDER_COPY: &str =
-    "the replica may have writes that this store lacks, as an older copy of its directory would";
-const CONSENT: &str = "to overwrite it, send it REPLICAOF NO ONE and then REPLICAOF again";
 
 /// The error for PSYNC. With this code a replica keeps its data, and asks again after a second.
 pub(crate) fn refusal(reason: &str) -> String {
@@ -65,7 +57,7 @@ fn obstacle(node: &Node, engine: &Engine) -> Option<&'static str> {
         Some("serve-replicas is off")
     } else if engine.is_closed() {
         Some("the store is closed")
-    } else if engine.has_source() {
+    } else if engine.has_source() && node.migration.follows() {
         Some("this server follows another one; end that first, with REPLICAOF NO ONE")
     } else {
         None
@@ -85,6 +77,7 @@ pub(crate) fn plan(server: &Server, session: &Session) -> Plan {
     };
     let peer = session.client().address();
     let host = peer.rsplit_once(':').map_or(&*peer, |(host, _)| host);
+    let host = introduction.host.as_deref().unwrap_or(host);
     let address = format!("{host}:{}", introduction.port);
     let standby = introduction.standby.clone();
     let is_partial = server.groups().routes.load().record.is_sharded();
@@ -96,6 +89,7 @@ pub(crate) fn plan(server: &Server, session: &Session) -> Plan {
             target: Target::ANY,
             databases,
             is_redis: false,
+            is_extended: introduction.receipt.is_some(),
             is_partial,
         };
     }
@@ -105,19 +99,13 @@ pub(crate) fn plan(server: &Server, session: &Session) -> Plan {
         target: Target { flavor, has_modules: tunables.replica_modules.get() != 0 },
         databases: tunables.replica_databases.get().try_into().unwrap_or(u16::MAX),
         is_redis: !introduction.is_valkey && flavor != Flavor::Valkey,
+        is_extended: false,
         is_partial,
     }
 }
 
-/// The start of this store's replication IDs. A new or restored store has another one.
-fn history(engine: &Engine) -> String {
-    let keyed = Sha256::new().chain_update(engine.identity().to_bytes());
-    let digest = keyed.chain_update(engine.timeline().0.to_le_bytes()).finalize();
-    format!("{ID_MARK}{:016x}", u64::from_le_bytes(std::array::from_fn(|at| digest[at])))
-}
-
-/// Checks that a replica whose data has the replication ID `id` may be served.
-pub(crate) fn admit(server: &Server, plan: &Plan, id: &[u8]) -> Result<(), String> {
+/// Checks that this node can serve a replica now.
+pub(crate) fn admit(server: &Server, plan: &Plan) -> Result<(), String> {
     let engine = server.engine();
     if let Some(reason) = obstacle(&server.node, engine) {
         return Err(reason.into());
@@ -125,37 +113,13 @@ pub(crate) fn admit(server: &Server, plan: &Plan, id: &[u8]) -> Result<(), Strin
         return Err("this node has no leader".into());
     }
     let replicas = &server.node.replicas;
-    let reason = if !server.gate().has_version(CLUSTER_VERSION) {
-        "replicas need cluster version 5: upgrade all nodes, and run `bin/ferricstore cluster \
-         finalize`"
-            .into()
-    } else if id.starts_with(ID_MARK.as_bytes()) && !id.starts_with(history(engine).as_bytes()) {
-        format!("{OTHER_STORE}; {CONSENT}")
-    } else if id == b"?"
-        && plan.standby.is_none()
-        && let Some(reason) = replicas.last_stop(plan).filter(|it| it.ends_with(CONSENT))
-    {
-        // A restart from an append-only file keeps the data and loses the ID. After REPLICAOF NO
-        // ONE, a replica has an ID of its own.
-        reason
-    } else {
-        return replicas.recent_stop(plan).map_or(Ok(()), Err);
-    };
-    replicas.stop(plan, &reason, 0);
-    Err(reason)
-}
-
-/// Checks that the store has all that a replica with this ID and offset has got from it.
-fn check_overwrite(pipe: &Pipe, id: &[u8], offset: u64) -> Result<(), End> {
-    if !id.starts_with(ID_MARK.as_bytes()) {
-        return Ok(());
+    if !server.gate().has_version(CLUSTER_VERSION) {
+        let reason = "replicas need cluster version 5: upgrade all nodes, and run \
+            `bin/ferricstore cluster finalize`";
+        replicas.stop(plan, reason, 0);
+        return Err(reason.into());
     }
-    pipe.await_current()?;
-    match pipe.server()?.with_access(|access| offsets::covers(access, id, offset)) {
-        Ok(true) => Ok(()),
-        Ok(false) => Err(End::Stopped(format!("{OLDER_COPY}; {CONSENT}"))),
-        Err(fault) => Err(End::Closed(explain(fault))),
-    }
+    replicas.recent_stop(plan).map_or(Ok(()), Err)
 }
 
 /// Continues the link `id` after `offset` on this session, if that is possible.
@@ -194,6 +158,7 @@ pub(crate) fn start(
     server: &Server,
     session: &mut Session,
     plan: Plan,
+    history: &History,
     begin: Begin,
 ) -> Result<(), String> {
     let engine = server.engine();
@@ -203,7 +168,7 @@ pub(crate) fn start(
         Begin::At(position, offset) => (position.unread(), *offset),
     };
     let hold = engine.hold_log(address);
-    let id = format!("{}{:016x}", history(engine), random_u64());
+    let id = format!("{}{:016x}", history.name(engine), random_u64());
     let backlog_bytes = (engine.max_memory() / 32).clamp(MIN_BACKLOG_BYTES, MAX_BACKLOG_BYTES);
     let link = Link::new(id, plan, (offset, hold.get()), 1 << backlog_bytes.ilog2());
     // On a failure, dropping this ends the link.
@@ -213,7 +178,8 @@ pub(crate) fn start(
         attachment.ok_or(format!("{MAX_LINKS} replicas are connected to this node"))?;
     let pipe = Pipe::new(server, link, hold);
     let thread = thread::Builder::named("ferric-replica");
-    let started = thread.spawn(move || sender::run(&pipe, begin));
+    let receipt = session.exporting.introduction.receipt.clone().unwrap_or_default();
+    let started = thread.spawn(move || sender::run(&pipe, begin, &receipt));
     started.map_err(|error| format!("cannot start a thread: {error}"))?;
     connection::take_over(session, attachment);
     Ok(())

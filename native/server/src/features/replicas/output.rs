@@ -17,6 +17,7 @@ use ferric_resp::{Encoder, Protocol};
 use ferric_values::{Kind, registry};
 
 use super::pipe::Pipe;
+use crate::node::standby::{OPTION, values};
 use crate::state::export::LIST_NODE;
 use crate::state::export::queue::{CountingSink, MAX_CHUNK_BYTES};
 use crate::state::replicas::link::{End, Part};
@@ -108,13 +109,19 @@ impl Output {
         }
     }
 
-    /// Gives a key a value and its expiry. On an error, nothing has been added.
+    /// Gives a key a value and its expiry. On an error, nothing that has been added changes it.
     pub(super) fn value(
         &mut self,
         key: &[u8],
         entry: Entry<'_>,
         pages: &mut dyn PageSource,
     ) -> Outcome {
+        if self.pipe.link.plan.is_extended && values::needs_stored_form(entry) {
+            return Ok(values::encode(key, entry, pages, &mut |message| {
+                self.command(&[b"REPLCONF", OPTION.as_bytes(), message]);
+                self.pipe.link.ended().is_none()
+            })?);
+        }
         let meta = entry.meta;
         if meta.kind == Kind::String as u8 {
             match meta.expiry_ms {

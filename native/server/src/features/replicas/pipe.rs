@@ -11,8 +11,10 @@ use ferric_runtime::thread;
 
 use super::limit::Limit;
 use crate::base::clock::steady_ms;
+use crate::node::catalog::explain;
 use crate::node::server::{Node, Server};
 use crate::state::export::queue::MAX_CHUNK_BYTES;
+use crate::state::replicas::history::{self, History};
 use crate::state::replicas::link::{End, Link, Part};
 
 /// How often a thread that waits checks the bounds.
@@ -76,13 +78,26 @@ impl Pipe {
     }
 
     /// Waits until this node has all that is committed, so that a follower that lags is not taken
-    /// for an older copy.
-    pub(super) fn await_current(&self) -> Result<(), End> {
+    /// for an older copy, and returns the store's history.
+    pub(super) fn await_current(&self) -> Result<History, End> {
         let began_ms = steady_ms();
         while fresh_at_ms(&*self.server()?, began_ms, true)? < began_ms {
             thread::sleep(CHECK_INTERVAL);
         }
-        Ok(())
+        self.history()
+    }
+
+    pub(super) fn history(&self) -> Result<History, End> {
+        let history = self.server()?.with_access(history::read);
+        self.check_history(history.map_err(|fault| End::Closed(explain(fault)))?)
+    }
+
+    /// Ends the link unless it belongs to this history. The replica then asks again, and is judged.
+    pub(super) fn check_history(&self, history: History) -> Result<History, End> {
+        match self.link.id.starts_with(&history.name(&*self.check()?)) {
+            true => Ok(history),
+            false => Err(End::Closed("a full copy has replaced this store's data".into())),
+        }
     }
 
     /// Waits until the stored limit allows so many more bytes of commands.

@@ -19,6 +19,7 @@ use crate::base::clock::steady_ms;
 use crate::state::export::queue::{Event, Transfer};
 use crate::state::export::reading_bytes;
 use crate::state::export::summary::Error;
+use crate::state::replicas::history::History;
 use crate::state::replicas::link::{End, Milestone, Part};
 
 /// The log is polled, because waking for each commit would cost more than translating it.
@@ -35,17 +36,21 @@ const RETRY_FACTOR: u64 = 4;
 const MIN_RETRY_MS: u64 = 5_000;
 const MAX_RETRY_MS: u64 = 300_000;
 
-pub(super) fn run(pipe: &Pipe, begin: Begin) {
+pub(super) fn run(pipe: &Pipe, begin: Begin, receipt: &str) {
     let serve = || {
-        let mut sender = match begin {
+        let history = pipe.await_current().inspect_err(|end| refuse(pipe, end, 0))?;
+        let is_confirmed = standby::check_receipt(pipe, &history, receipt)?;
+        let (position, offset) = match begin {
             Begin::Snapshot { id, offset, export } => {
-                let snapshot = super::check_overwrite(pipe, &id, offset)
+                let snapshot = super::consent::check(pipe, &history, &id, offset)
                     .and_then(|()| export(&*pipe.server()?, &pipe.link.plan).map_err(End::Closed))
                     .inspect_err(|end| refuse(pipe, end, 0))?;
-                Sender::new(pipe, send_snapshot(pipe, snapshot)?, 0)
+                (send_snapshot(pipe, snapshot)?, 0)
             }
-            Begin::At(at, offset) => Sender::new(pipe, standby::continue_at(pipe, at)?, offset),
+            Begin::At(at, offset) => (standby::continue_at(pipe, at, is_confirmed)?, offset),
         };
+        // A run may have begun before the snapshot's end.
+        let mut sender = Sender::new(pipe, position, offset, pipe.history()?);
         sender.run().inspect_err(|end| standby::report_end(&mut sender.translator.out, end))
     };
     let outcome = catch_unwind(AssertUnwindSafe(serve));
@@ -60,6 +65,15 @@ pub(super) fn run(pipe: &Pipe, begin: Begin) {
         }
         End::Stopped(_) if link.ended().as_ref() == Some(&end) => {}
         End::Stopped(reason) => node.replicas.stop(&link.plan, reason, 0),
+    }
+    // A cluster's replica may have moved to another node, and a standby has its consumer.
+    let is_single = node.openings.current.get().is_some_and(|it| !it.is_clustered());
+    if is_single
+        && link.plan.standby.is_none()
+        && link.acked().is_some()
+        && node.observer.config.tunables().serves_replicas()
+    {
+        node.replicas.note_gone(&link.plan);
     }
     link.end(end);
     node.replicas.remove(link);
@@ -177,10 +191,10 @@ struct Sender<'p> {
 }
 
 impl Sender<'_> {
-    fn new(pipe: &Pipe, position: Position, offset: u64) -> Sender<'_> {
+    fn new(pipe: &Pipe, position: Position, offset: u64, history: History) -> Sender<'_> {
         Sender {
             pipe,
-            translator: Translator::new(pipe.clone(), offset),
+            translator: Translator::new(pipe.clone(), offset, history),
             progress: Milestone { offset, address: position.unread(), current_ms: steady_ms() },
             position,
             marker: pipe.link.plan.standby.as_deref().map(Marker::new),
@@ -215,10 +229,11 @@ impl Sender<'_> {
         }
         if self.translator.is_exact() {
             self.pipe.link.add_milestone(self.progress);
+            self.pipe.link.set_ticket(&self.translator.ticket, self.progress.offset);
             self.pipe.hold.set(self.progress.address);
         }
         if let Some(marker) = self.marker.as_mut().filter(|_| self.translator.is_exact()) {
-            marker.step(&mut self.translator.out, &self.position, self.progress)?;
+            marker.step(&mut self.translator, &self.position, self.progress)?;
             // Marks take the place of pings.
             self.pings = Interval::new(PING_INTERVAL_MS);
         }
@@ -240,7 +255,11 @@ impl Sender<'_> {
     }
 
     fn round(&mut self, engine: &Engine) -> Result<bool, End> {
-        let unreadable = |error: FeedError| End::Restart(format!("cannot read the log: {error}"));
+        let unreadable = |error: FeedError| {
+            let is_temporary = matches!(error, FeedError::Io(_) | FeedError::WouldBlock);
+            let end = if is_temporary { End::Closed } else { End::Restart };
+            end(format!("cannot read the log: {error}"))
+        };
         let reader = engine.read_changes(self.position.clone(), None, true);
         let mut reader = reader.map_err(unreadable)?;
         let past = engine.past();

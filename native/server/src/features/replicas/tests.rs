@@ -66,10 +66,15 @@ fn source() -> Store {
     source_on(SimIo::new())
 }
 
-fn source_on(disk: SimIo) -> Store {
+fn reopen(disk: SimIo) -> Store {
     let Fixture { session, server, disk } = open(disk).0;
-    let mut store = Store { session, server: Arc::new(server), disk };
+    let store = Store { session, server: Arc::new(server), disk };
     store.server.current();
+    store
+}
+
+fn source_on(disk: SimIo) -> Store {
+    let mut store = reopen(disk);
     store.write("CONFIG SET serve-replicas yes stream-node-max-entries 2");
     store
 }
@@ -82,9 +87,15 @@ fn elements(count: usize) -> String {
 impl Replica {
     /// Also returns the reply to PSYNC.
     fn ask(store: &Store, id: &str, offset: usize) -> (Replica, String) {
+        Replica::ask_as(store, "host", id, offset)
+    }
+
+    fn ask_as(store: &Store, host: &str, id: &str, offset: usize) -> (Replica, String) {
         let mut session = store.server.connect(local_peer(7)).expect("accepted");
         session.set_own_thread(true);
         let mut replica = Replica { session, input: Vec::new(), id: id.into(), offset };
+        replica.send(store, &command(&format!("REPLCONF ip-address {host}")));
+        assert_eq!(replica.line(store), "+OK");
         replica.send(store, &command(&format!("PSYNC {id} {}", offset + 1)));
         let reply = replica.line(store);
         (replica, reply)
@@ -101,7 +112,8 @@ impl Replica {
     }
 
     fn send(&mut self, store: &Store, bytes: &[u8]) {
-        store.server.execute(&mut self.session, bytes, &mut self.input, true);
+        let progress = store.server.execute(&mut self.session, bytes, &mut self.input, true);
+        store.server.engine().fetch(progress.missing, Box::new(|| ()));
     }
 
     fn receive(&mut self, store: &Store, is_enough: impl Fn(&[u8]) -> bool) {
@@ -352,4 +364,68 @@ fn turning_the_setting_off_ends_the_stream_and_refuses_the_replica() {
     store.write("CONFIG SET serve-replicas no");
     eventually("the link has ended", || replica.session.client().is_killed());
     assert!(Replica::ask(&store, &replica.id, 0).1.contains("without serve-replicas"));
+}
+
+#[test]
+fn only_an_operator_ends_the_protection_of_an_announced_address() {
+    let mut store = source();
+    store.write("CONFIG REWRITE");
+    let is_served =
+        |store: &Store, host, id| Replica::ask_as(store, host, id, 0).1.starts_with('+');
+    let [foreign, own] = [Replica::synced(&source()).id, "1".repeat(40)];
+    assert!(!is_served(&store, "one", &foreign));
+    assert!(is_served(&store, "two", "?") && is_served(&store, "one", &own));
+    let mut store = reopen(store.disk.snapshot());
+    assert!(!is_served(&store, "one", "?"));
+    store.write("CONFIG SET serve-replicas yes");
+    assert!(is_served(&store, "one", "?"));
+}
+
+#[test]
+fn a_stopped_replica_does_not_hide_another_at_its_address() {
+    let mut store = source();
+    let mut healthy = Replica::synced(&store);
+    Replica::ask(&store, &Replica::synced(&source()).id, 0);
+    assert_eq!(healthy.changes(&mut store), "");
+    assert!(store.say("INFO replication").contains("state=stopped"));
+    drop(healthy);
+    assert!(store.say("INFO replication").contains("absent_replicas:host:0"));
+}
+
+#[test]
+fn a_restored_store_has_no_consent_to_overwrite_a_replica_without_an_id() {
+    let mut store = source();
+    store.write("CONFIG REWRITE");
+    Replica::synced(&reopen(store.disk.snapshot()));
+    let disk = store.disk.snapshot();
+    // A backup lacks this file.
+    let timeline = store.server.node.settings.path().with_file_name("TIMELINE");
+    ferric_engine::io::Io::remove(&disk, &timeline).expect("a file");
+    let mut restored = reopen(disk);
+    assert!(Replica::ask(&restored, "?", 0).1.contains("has been restored"));
+    restored.write("CONFIG SET serve-replicas yes");
+    Replica::synced(&restored);
+}
+
+#[test]
+fn a_large_value_that_a_transaction_renames_is_not_sent() {
+    for (page_size, add) in [(0, "SADD"), (1024, "SADD"), (1024, "RPUSH")] {
+        let mut store = source();
+        store.write(&format!("CONFIG SET page-size {page_size}; {add} a {}", elements(700)));
+        store.write(&format!("{add} a x"));
+        store.server.engine().tidy_pages();
+        let mut replica = Replica::synced(&store);
+        store.write("MULTI; RENAME a b; PEXPIREAT b 99999999999999; SET a new; EXEC");
+        let expected = "UNLINK b; RENAME a b; PEXPIREAT b 99999999999999; SET a new";
+        assert_eq!(replica.changes(&mut store), expected, "{add} {page_size}");
+    }
+}
+
+#[test]
+fn every_change_of_a_hyperloglog_invalidates_the_replicas_count() {
+    let mut store = source();
+    store.write("PFADD p a; PFDEBUG TODENSE p; PFADD p b");
+    let mut replica = Replica::synced(&store);
+    store.write("PFADD p c");
+    assert!(replica.changes(&mut store).starts_with("SETRANGE p 0 HYLL"));
 }

@@ -6,11 +6,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use ferric_commands::families::dump::{Loss, Target};
+use ferric_commands::renames::{self, Renamed};
 use ferric_engine::feed::{Effect, Logged, Past};
 use ferric_engine::{Engine, Entry, Lsn, Meta};
 use ferric_runtime::random::{HashKeys, random_u64};
+use ferric_runtime::thread;
 use ferric_sharding::Record;
 use ferric_values::edits::{each_edit, needs_value};
 use ferric_values::{Kind, registry, string};
@@ -24,6 +27,8 @@ use super::standby;
 use crate::base::clock::steady_ms;
 use crate::state::export::summary::{beyond_databases, key_name};
 use crate::state::groups;
+use crate::state::replicaof::records::{POSITION_KEY, Position};
+use crate::state::replicas::history::{self, History};
 use crate::state::replicas::link::End;
 use crate::state::scripts::load::check_for_redis;
 use crate::state::scripts::stored::library_name;
@@ -33,6 +38,8 @@ const RECENT_PART: u64 = 32;
 /// How many keys may be behind, and for how long once the translator has reached the log's end.
 const MAX_STALE_KEYS: usize = 1 << 16;
 const MAX_STALE_MS: u64 = 30_000;
+/// How often a value is read again while the cloud tier is unavailable.
+const OUTAGE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A key whose value the replica has yet to get.
 struct Unsent {
@@ -46,6 +53,9 @@ struct Unsent {
 
 pub(super) struct Translator {
     pub out: Output,
+    pub history: History,
+    /// The ticket of the switchover for which the log so far leaves the store fenced, or nothing.
+    pub ticket: String,
     target: Target,
     databases: u16,
     reserved_space: u16,
@@ -55,6 +65,9 @@ pub(super) struct Translator {
     unsent: IndexMap<Name, Unsent, HashKeys>,
     /// The key that the last record has given a large value, perhaps by a rename.
     last_replaced: Option<Name>,
+    /// The keys that a transaction has renamed, until their next records. `None` for the rest of a
+    /// round once the numbers of databases may mean something else.
+    renamed: Option<Vec<Renamed>>,
     /// The function libraries that the round has changed, with their texts.
     libraries: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
 }
@@ -89,8 +102,11 @@ fn send(
 }
 
 impl Translator {
-    pub(super) fn new(pipe: Pipe, offset: u64) -> Translator {
+    pub(super) fn new(pipe: Pipe, offset: u64, history: History) -> Translator {
         Translator {
+            history,
+            ticket: String::new(),
+            renamed: None,
             target: pipe.link.plan.target,
             databases: pipe.link.plan.databases,
             out: Output::new(pipe, offset),
@@ -112,6 +128,7 @@ impl Translator {
         self.reserved_space = engine.reserved_space();
         self.recent.max_bytes = (engine.max_memory() / RECENT_PART) as usize;
         self.last_replaced = None;
+        self.renamed = Some(Vec::new());
     }
 
     pub(super) fn add(&mut self, record: Logged<'_>, past: &Past<'_>) -> Result<(), End> {
@@ -157,8 +174,12 @@ impl Translator {
         if !matches!(effect, Effect::Rebased | Effect::Delta { .. }) {
             self.recent.forget(name);
         }
+        if let Some(renamed) = &mut self.renamed {
+            renamed.retain(|it| (it.db, &*it.key) != (name.0, name.1));
+        }
         self.out.db = name.0;
         let is_sent = match effect {
+            Effect::Put(image) if self.take_renamed(name, meta, image) => true,
             Effect::Put(value) if !registry::is_paged(meta) && !is_sparse => {
                 let entry = Entry { meta, value, object: None, idle_seconds: 0 };
                 send(&mut self.out, name, entry, past)?
@@ -247,19 +268,44 @@ impl Translator {
         if !has_command || !past.is_same_value((key, ended), (&target.1, *address)) {
             return false;
         }
-        self.out.db = target.0;
-        self.out.command(&[b"UNLINK", &target.1]);
-        self.out.db = db;
-        match target.0 == db {
-            true => self.out.command(&[b"RENAME", key, &target.1]),
-            false => self.out.command(&[b"MOVE", key, &number(target.0)]),
-        }
+        self.move_value(source, NameRef(target.0, &target.1));
         self.unsent.swap_remove(target);
         true
     }
 
+    /// Gives a key its new value, if a transaction has taken just that from another key.
+    fn take_renamed(&mut self, target: NameRef<'_>, meta: Meta, image: &[u8]) -> bool {
+        let Some(renamed) = self.renamed.as_mut().filter(|it| !it.is_empty()) else { return false };
+        let digest = renames::digest(meta, image);
+        let is_source = |it: &mut Renamed| {
+            Some(it.digest) == digest
+                && (it.db == target.0 || *it.key == *target.1)
+                && !self.unsent.contains_key(&NameRef(it.db, &it.key))
+        };
+        let Some(source) = renamed.extract_if(.., is_source).next() else { return false };
+        self.move_value(NameRef(source.db, &source.key), target);
+        self.out.db = target.0;
+        match meta.expiry_ms {
+            0 => self.out.command(&[b"PERSIST", target.1]),
+            at_ms => self.out.command(&[b"PEXPIREAT", target.1, &number(at_ms)]),
+        }
+        true
+    }
+
+    /// The keys have the same database or the same name.
+    fn move_value(&mut self, NameRef(db, key): NameRef<'_>, target: NameRef<'_>) {
+        self.out.db = target.0;
+        self.out.command(&[b"UNLINK", target.1]);
+        self.out.db = db;
+        match target.0 == db {
+            true => self.out.command(&[b"RENAME", key, target.1]),
+            false => self.out.command(&[b"MOVE", key, &number(target.0)]),
+        }
+    }
+
     fn flush(&mut self, db: u16) {
         self.recent.clear();
+        self.renamed = None;
         self.unsent.retain(|name, _| name.0 != db);
         if db < self.databases {
             self.out.db = db;
@@ -273,6 +319,7 @@ impl Translator {
         }
         let swapped = |db| if db == one || db == other { db ^ one ^ other } else { db };
         self.recent.clear();
+        self.renamed = None;
         self.unsent =
             self.unsent.drain(..).map(|((db, key), it)| ((swapped(db), key), it)).collect();
         self.out.command(&[b"SWAPDB", &number(one), &number(other)]);
@@ -285,6 +332,14 @@ impl Translator {
         let value = value.map(|(_, value)| value);
         if let Some(name) = library_name(key) {
             self.libraries.insert(name.to_vec(), value.map(<[u8]>::to_vec));
+        } else if key == renames::KEY {
+            self.renamed = self.renamed.take().and(value.map(renames::decode));
+        } else if key == history::KEY {
+            self.history =
+                self.out.pipe.check_history(History::decode(value.unwrap_or_default()))?;
+        } else if key == POSITION_KEY {
+            let handover = value.and_then(Position::decode).and_then(|it| it.handover);
+            self.ticket = handover.unwrap_or_default().ticket;
         } else if key == groups::stored::KEY
             && value.and_then(Record::decode).is_some_and(|record| record.has_foreign_keys())
         {
@@ -317,7 +372,24 @@ impl Translator {
         Ok(())
     }
 
+    /// Waits out an outage of the cloud tier, which a new snapshot would meet too.
     fn send_whole(
+        &mut self,
+        name: NameRef<'_>,
+        unsent: &Unsent,
+        past: &Past<'_>,
+    ) -> Result<bool, End> {
+        while !self.try_whole(name, unsent, past)? {
+            if !past.take_outage() {
+                return Ok(false);
+            }
+            thread::sleep(OUTAGE_INTERVAL);
+            self.out.pipe.check()?;
+        }
+        Ok(true)
+    }
+
+    fn try_whole(
         &mut self,
         name: NameRef<'_>,
         unsent: &Unsent,

@@ -6,6 +6,7 @@ pub mod spool;
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use ferric_runtime::sync::{Condvar, Mutex};
@@ -20,6 +21,8 @@ use records::{Link, Position, Records, Source};
 pub struct State {
     pub view: Mutex<View>,
     changed: Condvar,
+    /// This node is known to keep no data that a full copy has replaced.
+    pub keeps_nothing: AtomicBool,
 }
 
 #[derive(Default)]
@@ -43,10 +46,17 @@ impl State {
         view.records = records;
     }
 
-    /// Whether the status shows that the migration with this ID waits for its operator.
-    pub fn shows_stop(&self, id: u64) -> bool {
-        let is_stopped = |it: &Records| it.position.id == id && it.position.link == Link::Stopped;
-        self.view.lock().records.as_ref().is_some_and(is_stopped)
+    /// The status's position, if it shows that the migration with this ID waits for its operator.
+    pub fn shown_stop(&self, id: u64) -> Option<Position> {
+        let view = self.view.lock();
+        let position = view.records.as_ref().map(|it| &it.position);
+        position.filter(|it| it.id == id && it.link == Link::Stopped).cloned()
+    }
+
+    /// Whether the store takes a source's writes. One that is only fenced for a switchover does
+    /// not, and still serves its own followers.
+    pub fn follows(&self) -> bool {
+        self.view.lock().records.as_ref().is_some_and(|it| it.position.handover.is_none())
     }
 
     /// Stops receiving, and calls `done` once everything received so far is applied, or cannot be.

@@ -11,7 +11,10 @@ use ferric_resp::{Encoder, Protocol, Value};
 use ferric_values::pattern::{is_option, matches_ignoring_case};
 use ferric_values::string;
 
-const POSITION_KEY: &[u8] = b"source/position";
+pub const POSITION_KEY: &[u8] = b"source/position";
+
+/// Takes the place of a Redis source's replication ID, to ask for a full sync.
+pub const NO_ID: &str = "0000000000000000000000000000000000000000";
 
 /// Bounds the record, and so the number of names to skip.
 const MAX_SOURCE_BYTES: usize = 1 << 20;
@@ -218,6 +221,25 @@ pub struct Position {
     /// `consent`, which a mere REPLICAOF gives.
     pub may_copy: bool,
     pub marked: Marked,
+    /// The history that last answered at the source's address. Consent applies only to that.
+    pub offered: String,
+    /// The standby has stopped because it has writes that its source lacks.
+    pub is_ahead: bool,
+    /// Identifies the copy of the data from before the incomplete full sync; 0 if none is kept.
+    pub kept: u64,
+    /// DISCARD has allowed one full sync without such a copy.
+    pub may_discard: bool,
+    pub handover: Option<Handover>,
+}
+
+/// The store is fenced for a switchover, and does not follow its successor yet.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Handover {
+    /// The name of the only server that may take over; never empty.
+    pub successor: String,
+    /// Written after the last client's write, so a follower that has seen it has all of them. It
+    /// begins with the [`Position::id`] under which the successor may use it. Empty until then.
+    pub ticket: String,
 }
 
 /// What a standby knows from the last mark that it has applied.
@@ -229,6 +251,10 @@ pub struct Marked {
     /// By how much that clock was ahead of the source's.
     pub clock_ahead_ms: u64,
     pub warning: String,
+    /// See [`History::receipt`](crate::state::replicas::history::History::receipt).
+    pub receipt: String,
+    /// The source's [`Handover::ticket`], or nothing.
+    pub ticket: String,
 }
 
 impl Position {
@@ -253,13 +279,17 @@ impl Position {
         let mut args: Vec<_> = self.numbers().iter().map(ToString::to_string).collect();
         args.extend([self.data.name(), self.consent.name(), self.link.name()].map(String::from));
         args.extend([self.db.to_string(), self.replication_id, self.blocked_by, self.error]);
-        let Marked { cursor, current_at_ms, clock_ahead_ms, warning } = self.marked;
+        let Marked { cursor, current_at_ms, clock_ahead_ms, warning, receipt, ticket } =
+            self.marked;
         args.extend([self.is_standby.to_string(), self.may_copy.to_string()]);
         args.extend([cursor, current_at_ms.to_string(), clock_ahead_ms.to_string(), warning]);
+        args.extend([receipt, ticket, self.offered, self.is_ahead.to_string()]);
+        args.extend([self.kept.to_string(), self.may_discard.to_string()]);
+        args.extend(self.handover.into_iter().flat_map(|it| [it.successor, it.ticket]));
         encode(&args)
     }
 
-    fn decode(bytes: &[u8]) -> Option<Position> {
+    pub fn decode(bytes: &[u8]) -> Option<Position> {
         let mut position = Position::default();
         let mut args = decode(bytes)?.into_iter();
         let mut next = || str::from_utf8(args.next()?).ok();
@@ -278,7 +308,7 @@ impl Position {
         };
         // The record of release 0.3.0 ends here.
         let Some(is_standby) = next() else { return Some(position) };
-        Some(Position {
+        let position = Position {
             is_standby: is_standby.parse().ok()?,
             may_copy: next()?.parse().ok()?,
             marked: Marked {
@@ -286,7 +316,22 @@ impl Position {
                 current_at_ms: next()?.parse().ok()?,
                 clock_ahead_ms: next()?.parse().ok()?,
                 warning: next()?.into(),
+                ..Marked::default()
             },
+            ..position
+        };
+        // That of release 0.4.0 ends here.
+        let Some(receipt) = next() else { return Some(position) };
+        Some(Position {
+            marked: Marked { receipt: receipt.into(), ticket: next()?.into(), ..position.marked },
+            offered: next()?.into(),
+            is_ahead: next()?.parse().ok()?,
+            kept: next()?.parse().ok()?,
+            may_discard: next()?.parse().ok()?,
+            handover: next().zip(next()).map(|(successor, ticket)| Handover {
+                successor: successor.into(),
+                ticket: ticket.into(),
+            }),
             ..position
         })
     }
@@ -294,6 +339,16 @@ impl Position {
     /// Whether a requested copy may come from another store than the standby's data.
     pub fn may_copy_any(&self) -> bool {
         self.may_copy && (!self.is_standby || self.consent == Consent::Anything)
+    }
+
+    /// Whether a full copy has been asked for, and has not begun.
+    pub fn awaits_copy(&self) -> bool {
+        self.may_copy && (self.is_standby || self.replication_id == NO_ID)
+    }
+
+    /// Whether the store waits for its operator because it has been restored.
+    pub fn is_restored(&self) -> bool {
+        self.error == RESTORED
     }
 
     /// Changes the state of the link, and clears the previous state's error.
@@ -344,6 +399,7 @@ impl Keys {
             position = Position { error: RESTORED.into(), ..position.with_link(Link::Stopped) };
             // A salvage may have lost writes before the cursor.
             position.marked.cursor.clear();
+            position.handover = None;
         }
         Ok(Some(Records { source, position }))
     }
@@ -374,11 +430,11 @@ impl Keys {
     }
 }
 
-/// Whether a store that no server has open is in the middle of a full sync. Waits for the disk.
+/// The position of a store that no server has open. Waits for the disk.
 ///
 /// # Errors
 /// The position cannot be read.
-pub fn is_partial_copy(engine: &Engine, now_ms: u64) -> Result<bool, ReadError> {
+pub fn stored_position(engine: &Engine, now_ms: u64) -> Result<Option<Position>, ReadError> {
     let (mut access, mut attempts) = (engine.enter(now_ms), 0);
     access.set_blocking(true);
     let shard = slot::shard_of(POSITION_KEY, engine.shards() as u16);
@@ -387,7 +443,7 @@ pub fn is_partial_copy(engine: &Engine, now_ms: u64) -> Result<bool, ReadError> 
         let read = access.acquire(&key)?.peek(&key).map(|it| Position::decode(&it?.image()));
         match read {
             Err(ReadError::Cold) => access.wait_for_missing(attempts),
-            read => return Ok(read?.is_some_and(|position| position.data.is_partial())),
+            read => return read,
         }
         attempts += 1;
     }

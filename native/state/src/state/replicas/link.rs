@@ -75,6 +75,10 @@ struct State {
     sent: u64,
     /// `None` until the replica has loaded its snapshot.
     acked: Option<u64>,
+    /// The first offset that proves a complete copy. A standby acknowledges 0 while it loads.
+    complete_at: u64,
+    /// A switchover's ticket, and the offset after the last write before it.
+    ticket: Option<(String, u64)>,
     milestones: VecDeque<Milestone>,
     reached: Milestone,
     /// The last sign of life from the replica.
@@ -101,7 +105,7 @@ pub enum Taken {
 pub struct Status {
     state: &'static str,
     offset: u64,
-    lag_bytes: u64,
+    pub lag_bytes: u64,
     pub lag_ms: u64,
 }
 
@@ -159,6 +163,8 @@ impl Link {
             start: offset,
             sent: offset,
             acked: None,
+            complete_at: plan.standby.is_some().into(),
+            ticket: None,
             milestones: VecDeque::new(),
             reached: Milestone { offset, address, current_ms: steady_ms() },
             heard_ms: steady_ms(),
@@ -186,6 +192,21 @@ impl Link {
 
     pub fn acked(&self) -> Option<u64> {
         self.state.lock().acked
+    }
+
+    /// Whether this is a stopped replica's next try, and not another replica at its address.
+    pub(super) fn is_attempt_of(&self, stopped: &Plan) -> bool {
+        self.acked().is_none() && self.plan.name() == stopped.name()
+    }
+
+    pub fn set_ticket(&self, ticket: &str, offset: u64) {
+        self.state.lock().ticket = (!ticket.is_empty()).then(|| (ticket.into(), offset));
+    }
+
+    /// The ticket of a switchover, once the replica has all writes before it.
+    pub(super) fn received_ticket(&self) -> Option<String> {
+        let state = self.state.lock();
+        state.ticket.clone().filter(|it| Some(it.1) <= state.acked).map(|it| it.0)
     }
 
     pub fn silent_ms(&self) -> u64 {
@@ -261,17 +282,18 @@ impl Link {
     /// The replica's progress in a log that ends at `written`.
     pub fn status(&self, written: Lsn) -> Status {
         let state = self.state.lock();
-        let lag_bytes = written.saturating_sub(state.reached.address);
+        let is_complete = state.acked >= Some(state.complete_at);
+        let lag_bytes = written.saturating_sub(if is_complete { state.reached.address } else { 0 });
         let age_ms = steady_ms().saturating_sub(state.reached.current_ms);
         Status {
-            state: match (&state.client, state.acked) {
+            state: match (&state.client, is_complete) {
                 (None, _) => "disconnected",
-                (_, None) => "syncing",
+                (_, false) => "syncing",
                 _ => "online",
             },
             offset: state.acked.unwrap_or(0),
             lag_bytes,
-            lag_ms: if lag_bytes == 0 { 0 } else { age_ms },
+            lag_ms: if lag_bytes == 0 { 0 } else { age_ms.max(1) },
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The replicas that a node serves.
 
+pub mod history;
 pub mod link;
 pub mod offsets;
 
@@ -12,26 +13,34 @@ use ferric_runtime::sync::Mutex;
 use crate::base::clock::steady_ms;
 use link::{End, Link};
 
+/// The start of the names of standbys among the change feed's consumers.
+pub const CONSUMER_PREFIX: &str = "standby:";
 /// Each has a thread and a backlog.
 pub const MAX_LINKS: usize = 8;
 const MAX_STOPS: usize = 16;
 /// A stopped replica asks every second. One that has not for this long has gone away.
 const STOP_KEPT_MS: u64 = 60_000;
+/// For how long a Redis replica that has not returned is reported.
+const GONE_KEPT_MS: u64 = 24 * 3_600_000;
 
 /// What a replica has said about itself with REPLCONF.
 #[derive(Default)]
 pub struct Introduction {
+    /// Its `replica-announce-ip`.
+    pub host: Option<String>,
     pub port: u16,
     pub flavor: Option<Flavor>,
     pub is_valkey: bool,
     /// The name of a standby.
     pub standby: Option<String>,
+    /// A standby's [receipt](history::History::receipt). One of release 0.4.0 sends none.
+    pub receipt: Option<String>,
 }
 
 /// Who a replica is, and what it can hold.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Plan {
-    /// Its host, and the port that it has announced.
+    /// The host and port that it has announced.
     pub address: String,
     pub target: Target,
     pub databases: u16,
@@ -40,6 +49,16 @@ pub struct Plan {
     /// It gets only the keys of this node's group.
     pub is_partial: bool,
     pub standby: Option<String>,
+    /// It is a standby that knows the messages that release 0.4.0 lacks.
+    pub is_extended: bool,
+}
+
+impl Plan {
+    /// Standbys announce no port, so their addresses do not tell them apart.
+    pub fn name(&self) -> String {
+        let standby = self.standby.as_ref().map(|name| format!("{CONSUMER_PREFIX}{name}"));
+        standby.unwrap_or_else(|| self.address.clone())
+    }
 }
 
 /// A replica that cannot be served until something changes.
@@ -55,6 +74,10 @@ struct Stop {
 pub struct Replicas {
     links: Mutex<Vec<Arc<Link>>>,
     stops: Mutex<Vec<Stop>>,
+    /// The last [`MAX_LINKS`] Redis replicas whose links have ended, each with that time.
+    gone: Mutex<Vec<(String, u64)>>,
+    /// The standbys for which the log is kept, unless another node serves them.
+    pub expected: Mutex<Vec<String>>,
     pub full_syncs: AtomicU64,
     pub partial_syncs: AtomicU64,
     pub dropped: AtomicU64,
@@ -91,7 +114,7 @@ impl Replicas {
         if !stops.iter().any(|stop| stop.plan == *plan && stop.reason == reason) {
             log::error!("the replica {} is stopped: {reason}", plan.address);
         }
-        stops.retain(|stop| stop.plan.address != plan.address);
+        stops.retain(|stop| stop.plan.name() != plan.name());
         stops.truncate(MAX_STOPS - 1);
         let asked_ms = steady_ms();
         let retry_ms = asked_ms + pause_ms;
@@ -99,7 +122,7 @@ impl Replicas {
     }
 
     pub fn clear_stop(&self, plan: &Plan) {
-        self.stops.lock().retain(|stop| stop.plan.address != plan.address);
+        self.stops.lock().retain(|stop| stop.plan.name() != plan.name());
     }
 
     /// The reason of the replica's last stop, while it is too early for another snapshot.
@@ -110,10 +133,29 @@ impl Replicas {
         (stop.asked_ms < stop.retry_ms).then(|| stop.reason.clone())
     }
 
-    /// The reason of the replica's last stop, even if it has been away since.
-    pub fn last_stop(&self, plan: &Plan) -> Option<String> {
-        let stops = self.stops.lock();
-        stops.iter().find(|stop| stop.plan.address == plan.address).map(|stop| stop.reason.clone())
+    /// Reports a Redis replica as absent until it is back.
+    pub fn note_gone(&self, plan: &Plan) {
+        let mut gone = self.gone.lock();
+        gone.retain(|(name, _)| *name != plan.address);
+        gone.truncate(MAX_LINKS - 1);
+        gone.insert(0, (plan.name(), steady_ms()));
+    }
+
+    pub fn forget_gone(&self) {
+        self.gone.lock().clear();
+    }
+
+    /// The names of the followers that should be connected, and are not.
+    pub fn absent(&self) -> Vec<String> {
+        let links = self.links();
+        let mut names = self.expected.lock().clone();
+        let gone = self.gone.lock().clone().into_iter();
+        names.extend(gone.filter(|it| steady_ms() < it.1 + GONE_KEPT_MS).map(|it| it.0));
+        names.extend(links.iter().map(|link| link.plan.name()));
+        names.retain(|name| !links.iter().any(|it| it.is_attached() && it.plan.name() == *name));
+        names.sort_unstable();
+        names.dedup();
+        names
     }
 
     /// The stopped replicas, with the reasons.
@@ -122,7 +164,7 @@ impl Replicas {
         let stops = self.stops.lock();
         let current = stops.iter().filter(|stop| {
             steady_ms() < stop.asked_ms + STOP_KEPT_MS
-                || links.iter().any(|link| link.plan.address == stop.plan.address)
+                || links.iter().any(|link| link.is_attempt_of(&stop.plan))
         });
         current.map(|stop| (stop.plan.clone(), stop.reason.clone())).collect()
     }
@@ -146,8 +188,11 @@ impl Replicas {
         let stopped = self.stopped();
         let mut lines = Vec::new();
         for link in self.links() {
-            if stopped.iter().all(|(plan, _)| plan.address != link.plan.address) {
-                lines.push(format!("{},{}", head(&link.plan), link.status(written)));
+            if stopped.iter().all(|(plan, _)| !link.is_attempt_of(plan)) {
+                let status = link.status(written);
+                let ticket = link.received_ticket().map(|it| format!(",ticket={it}"));
+                let ticket = ticket.unwrap_or_default();
+                lines.push(format!("{},{status},id={}{ticket}", head(&link.plan), link.id));
             }
         }
         for (plan, reason) in stopped {

@@ -393,6 +393,14 @@ impl Search {
         self.registry.load().live().filter(|live| live.building().is_some()).count() as u64
     }
 
+    /// Whether an index does not fit in memory, or has no room to grow.
+    pub fn lacks_memory(&self) -> bool {
+        use backlog::Building::{Failed, OutOfMemory};
+        let registry = self.registry.load();
+        self.memory().is_full()
+            || registry.live().any(|it| matches!(it.building(), Some(Failed(_) | OutOfMemory(_))))
+    }
+
     /// The number of keys in all backlogs.
     pub fn backlog_keys(&self) -> u64 {
         self.registry.load().live().map(|live| live.backlog.lock().len() as u64).sum()

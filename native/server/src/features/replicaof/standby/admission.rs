@@ -4,7 +4,7 @@ use crate::features::replicaof::apply::Applier;
 use crate::features::replicaof::snapshot::content_counts;
 use crate::features::replicaof::{End, slots};
 use crate::node::standby::{Greeting, is_protected};
-use crate::state::replicaof::records::{Data, Position};
+use crate::state::replicaof::records::{Consent, Data, Marked, Position};
 
 /// An earlier release would not keep a standby's cursor.
 const CLUSTER_VERSION: u32 = 5;
@@ -21,6 +21,39 @@ const FOLLOWING_SOURCE: &str = "the source itself follows a server, perhaps this
     REPLICAOF NO ONE on the one that is to accept writes, and FERRICSTORE.FOLLOW RESUME on the other";
 const OPEN: &str = "the source needs a login, and this server would show its data without one; \
     set a password here, and run FERRICSTORE.FOLLOW RESUME";
+
+/// Withdraws a consent that was given while another history answered.
+pub(crate) fn note_offer(position: &mut Position, history: &str) {
+    let earlier = std::mem::replace(&mut position.offered, history.into());
+    if !earlier.is_empty() && earlier != history {
+        position.may_copy = false;
+    }
+}
+
+/// Makes a store that is fenced for a switchover the standby of its successor, at the position
+/// where both had the same data.
+pub(crate) fn follow_successor(applier: &mut Applier<'_>, source: &Greeting) -> Result<(), End> {
+    let mut position = applier.position().clone();
+    let Some(handover) = position.handover.take() else { return Ok(()) };
+    // A successor stores the ticket just before it takes over, and may have crashed in between.
+    let is_accepted = handover.ticket == source.succession.ticket && !source.has_source;
+    if handover.ticket.is_empty() || !is_accepted {
+        return Err(End::Broken(
+            "this store is fenced, and its successor has not taken over from it yet; if \
+             `ferricstore switchover` has ended, run it again"
+                .into(),
+        ));
+    }
+    super::forget_own_standbys(applier.store(), &handover.successor)?;
+    applier.record(Position {
+        data: Data::Copy,
+        consent: Consent::Similar,
+        is_standby: true,
+        replication_id: source.history.clone(),
+        marked: Marked { cursor: source.succession.cursor.clone(), ..Marked::default() },
+        ..position
+    })
+}
 
 /// Returns the cursor to continue at, or `None` if a full copy is to begin.
 pub(crate) fn admit(applier: &Applier<'_>, source: &Greeting) -> Result<Option<String>, End> {
@@ -55,13 +88,18 @@ pub(crate) fn admit(applier: &Applier<'_>, source: &Greeting) -> Result<Option<S
         return Ok(Some(marked.cursor.clone()));
     }
     let counts = server.with_access(|access| content_counts(&server, access));
-    let is_empty = counts.map_err(|_| End::Cancelled)? == (0, 0) && !is_complete;
+    let (keys, libraries) = counts.map_err(|_| End::Cancelled)?;
+    // Completing a copy would also delete the data that is kept from before it.
+    let is_empty = (keys, libraries) == (0, 0) && !is_complete && applier.position().kept == 0;
     let is_repeated = (*may_copy || data.is_partial()) && is_same_history;
     if !(applier.position().may_copy_any() || is_empty || is_repeated) {
-        return Err(needs_copy(match applier.position().is_standby {
-            true => "the source is another store, or has been emptied, restored or sharded",
+        let cause = match applier.position().is_standby {
+            true => {
+                "the source is another store, or has been emptied, restored, refilled or sharded"
+            }
             false => "this store has data of its own",
-        }));
+        };
+        return Err(needs_copy(&format!("{cause} (keys here: {keys})")));
     }
     Ok(None)
 }
@@ -70,7 +108,7 @@ pub(crate) fn admit(applier: &Applier<'_>, source: &Greeting) -> Result<Option<S
 pub(crate) fn needs_copy(cause: &str) -> End {
     End::stopped(format!(
         "{cause}; to replace the data here by the source's, run FERRICSTORE.FOLLOW RESUME RESYNC, \
-         or keep it and accept writes with REPLICAOF NO ONE (after an incomplete copy, with \
-         FERRICSTORE.FOLLOW STOP FORCE)"
+         or keep it and accept writes with REPLICAOF NO ONE (if a copy is incomplete, after \
+         FERRICSTORE.FOLLOW ROLLBACK)"
     ))
 }

@@ -10,12 +10,14 @@ pub(super) mod records;
 mod users;
 
 use super::End;
-use super::apply::{Batch, Store};
+use super::apply::{Applier, Batch, Store};
 use crate::node::catalog::explain;
-use crate::node::standby::{CONSUMER_PREFIX, Greeting, Mark, Message};
+use crate::node::standby::settings::{self, Settings};
+use crate::node::standby::{Greeting, Mark, Message, absence};
 use crate::state::feed::consumers;
 use crate::state::replicaof::records::{MAX_CLOCK_DIFFERENCE_MS, Marked};
 use crate::state::replicaof::shown;
+use crate::state::replicas::CONSUMER_PREFIX;
 use clock::SourceClock;
 use users::CopiedUsers;
 
@@ -23,6 +25,7 @@ use users::CopiedUsers;
 pub(super) struct Standby {
     clock: SourceClock,
     users: CopiedUsers,
+    settings: Option<Settings>,
     last: Marked,
 }
 
@@ -30,19 +33,19 @@ impl Standby {
     /// `last` is the mark that the store has.
     pub(super) fn new(greeting: &Greeting, last: Marked) -> Standby {
         let clock = SourceClock::new(greeting.sent_ms);
-        Standby { clock, users: CopiedUsers::default(), last }
+        Standby { clock, users: CopiedUsers::default(), settings: None, last }
     }
 
     /// Takes a message of the stream, and returns whether it is a mark.
     pub(super) fn receive(
         &mut self,
-        store: &Store,
+        applier: &mut Applier<'_>,
         batch: &mut Batch,
         message: &[u8],
     ) -> Result<bool, End> {
         match decode(message)? {
             Message::Mark(mark) => {
-                self.pass(store, mark)?;
+                self.pass(applier.store(), mark)?;
                 batch.mark(self.last.clone());
                 return Ok(true);
             }
@@ -53,7 +56,13 @@ impl Standby {
             Message::Users { needs_login, users, inherited } => {
                 self.users.receive(needs_login, users, inherited);
             }
-            Message::Record { .. } | Message::Delta { .. } => records::add(batch, message)?,
+            Message::Settings(settings) => self.settings = Some(settings),
+            Message::Pages { key, family, is_first, pages } => {
+                applier.import_pages(batch, is_first.then_some((key, family)), &pages)?;
+            }
+            Message::Record { .. } | Message::Delta { .. } | Message::Value { .. } => {
+                records::add(batch, message)?
+            }
         }
         Ok(false)
     }
@@ -61,7 +70,16 @@ impl Standby {
     fn pass(&mut self, store: &Store, mark: Mark<'_>) -> Result<(), End> {
         let server = store.get()?;
         let sent_at_ms = self.clock.local_time_of(mark.sent_ms);
-        let mut warnings = self.users.update(&server).to_vec();
+        let mut warnings =
+            Vec::from_iter(self.settings.as_ref().and_then(|it| settings::compare(&server, it)));
+        warnings.extend_from_slice(self.users.update(&server));
+        let limit = server.config().eviction().limit();
+        if limit != 0 && server.engine().enter(0).exceeds(limit) {
+            warnings.push("the data exceeds maxmemory".into());
+        }
+        if server.search().lacks_memory() {
+            warnings.push("the search indexes do not fit in memory".into());
+        }
         warnings.extend((!mark.warning.is_empty()).then(|| shown(mark.warning)));
         if sent_at_ms.abs_diff(mark.wall_ms) > MAX_CLOCK_DIFFERENCE_MS {
             warnings.push("the clock differs from the source's by more than a minute".into());
@@ -75,18 +93,22 @@ impl Standby {
             current_at_ms: sent_at_ms.checked_sub(mark.age_ms).unwrap_or(self.last.current_at_ms),
             clock_ahead_ms: sent_at_ms.saturating_sub(mark.wall_ms),
             warning,
+            receipt: shown(mark.receipt),
+            ticket: shown(mark.ticket),
         };
         Ok(())
     }
 }
 
-/// Removes the consumers of the standbys that this store had while it was a source.
-pub(super) fn forget_own_standbys(store: &Store) -> Result<(), End> {
+/// Removes the consumers of the standbys that this store had while it was a source, and whose
+/// names begin with `name`.
+pub(super) fn forget_own_standbys(store: &Store, name: &str) -> Result<(), End> {
+    let prefix = format!("{CONSUMER_PREFIX}{name}");
     let outcome = store.get()?.with_access(|access| {
         let key = access.reserved_key(consumers::KEY);
         let mut locked = access.acquire(&key)?;
         let mut list = consumers::load(&mut locked, &key, true)?;
-        match list.extract_if(.., |it| it.name.starts_with(CONSUMER_PREFIX.as_bytes())).count() {
+        match list.extract_if(.., |it| it.name.starts_with(prefix.as_bytes())).count() {
             0 => Ok(()),
             _ => consumers::store(&mut locked, &key, &list),
         }
@@ -94,6 +116,7 @@ pub(super) fn forget_own_standbys(store: &Store) -> Result<(), End> {
     if let Err(fault) = outcome {
         log::warn!("standby: cannot remove the consumers of earlier standbys: {}", explain(fault));
     }
+    absence::refresh(&*store.get()?);
     Ok(())
 }
 

@@ -1,4 +1,5 @@
-//! Writes what no command can: the source's reserved keys, and its deltas of documents and filters.
+//! Writes what no command can: the source's reserved keys, its deltas of documents and filters, and
+//! its values as they are stored.
 
 use ferric_commands::table::lookup;
 use ferric_engine::{Entry, MAX_REWRITTEN, Malformed, Meta, Op};
@@ -27,6 +28,7 @@ pub(crate) fn write(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         Some(Message::Delta { key, kind, expiry_ms, delta }) => {
             write_delta(ctx, key, Meta { kind, expiry_ms, ..Meta::default() }, delta)
         }
+        Some(Message::Value { key, meta, image }) => write_value(ctx, key, meta, image),
         _ => Err(Malformed.into()),
     }
 }
@@ -48,6 +50,16 @@ fn write_record(
         search.note_definitions_changed();
         search.tend();
     }
+    Ok(())
+}
+
+fn write_value(ctx: &mut Context<'_, '_>, name: &[u8], meta: Meta, image: &[u8]) -> Outcome {
+    // The engine would take a record that it cannot decode for corruption.
+    registry::decode(meta, image)?;
+    let key = ctx.key(name);
+    ctx.access.set_adds_data(true);
+    ctx.access.acquire(&key)?.put(&key, meta, image)?;
+    ctx.field_expiry.note_value(&key, meta);
     Ok(())
 }
 

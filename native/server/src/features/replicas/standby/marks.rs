@@ -1,4 +1,4 @@
-//! Sends a standby its marks, and the users.
+//! Sends a standby its marks, the users and the settings.
 
 use ferric_engine::Lsn;
 use ferric_engine::feed::Position;
@@ -6,10 +6,11 @@ use ferric_engine::feed::Position;
 use super::pin::Pin;
 use super::send;
 use crate::base::clock::{steady_ms, wall_clock_us};
-use crate::features::replicas::output::Output;
 use crate::features::replicas::pipe::fresh_at_ms;
+use crate::features::replicas::translate::Translator;
 use crate::node::catalog::explain;
 use crate::node::server::Server;
+use crate::node::standby::settings::{self, Settings};
 use crate::node::standby::{Mark, Message, copied_users, is_protected};
 use crate::state::acl::DEFAULT;
 use crate::state::feed::cursor::Signer;
@@ -32,6 +33,9 @@ pub(crate) struct Marker {
     marked: u64,
     marked_ms: u64,
     users_version: Option<u64>,
+    /// What has been sent last.
+    settings: Settings,
+    ticket: String,
 }
 
 impl Marker {
@@ -45,16 +49,19 @@ impl Marker {
             marked: 0,
             marked_ms: 0,
             users_version: None,
+            settings: Settings::new(),
+            ticket: String::new(),
         }
     }
 
     /// Called between rounds, whenever the output gives exactly the state at `position`.
     pub(crate) fn step(
         &mut self,
-        out: &mut Output,
+        translator: &mut Translator,
         position: &Position,
         progress: Milestone,
     ) -> Result<(), End> {
+        let Translator { out, history, ticket, .. } = translator;
         let server = out.pipe.server()?;
         if server.groups().routes.load().record.is_sharded() {
             return Err(End::Closed("a sharded cluster cannot have a standby".into()));
@@ -65,18 +72,27 @@ impl Marker {
         let sent_ms = steady_ms();
         let heartbeat_ms = server.config().options().tuning.standby_heartbeat_ms;
         let is_due = progress.offset > self.marked || sent_ms >= self.marked_ms + heartbeat_ms;
-        if !is_due && users.is_none() {
+        if !is_due && users.is_none() && self.ticket == *ticket {
             return Ok(());
         }
         let cursor = Signer::of(server.engine()).sign(position, false);
+        let receipt = history.receipt(position.unread());
+        self.ticket.clone_from(ticket);
         let mark = Mark {
             cursor: &cursor,
             age_ms: self.current_ms.map_or(u64::MAX, |it| sent_ms - it),
             sent_ms,
             wall_ms: wall_clock_us() / 1000,
             warning: self.pin.warning.as_bytes(),
+            receipt: receipt.as_bytes(),
+            ticket: ticket.as_bytes(),
         };
         users.iter().for_each(|users| send(out, users));
+        let settings = settings::capture(&server);
+        if out.pipe.link.plan.is_extended && settings != self.settings {
+            send(out, &Message::Settings(settings.clone()));
+            self.settings = settings;
+        }
         send(out, &Message::Mark(mark));
         self.marked = out.offset();
         self.marked_ms = sent_ms;

@@ -15,48 +15,90 @@ use super::pipe::{CHECK_INTERVAL, Pipe};
 use crate::base::clock::steady_ms;
 use crate::node::context::Fault;
 use crate::node::server::Server;
-use crate::node::standby::{Greeting, Message, OPTION, is_copied, is_protected};
+use crate::node::standby::{Greeting, LACKS_WRITES, Message, OPTION, is_copied, is_protected};
 use crate::state::feed::cursor::Signer;
+use crate::state::replicas::history::History;
 use crate::state::replicas::link::{End, Part};
 pub(super) use marks::Marker;
 
 const MAX_NAME_BYTES: usize = 64;
 
-const LACKS_WRITES: &str =
-    "the source lacks writes that this standby has, as an older copy of its directory would";
+const NO_LOG: &str = "the source no longer has the log that this standby needs";
+const TOO_FAR: &str = "the standby is further behind than the source's serve-replicas-max-lag";
+
+/// The history that a standby has to match. A move of slots changes it too.
+pub(crate) fn history_name(server: &Server, history: &History) -> String {
+    format!("{}{:016x}", history.name(server.engine()), server.groups().routes.load().record.epoch)
+}
 
 /// The reply to a standby that introduces itself by this name.
-pub(crate) fn greet(server: &Server, name: &[u8]) -> Result<String, Fault> {
+pub(crate) fn greet(server: &Server, history: History, name: &[u8]) -> Result<String, Fault> {
     if name.len() > MAX_NAME_BYTES || !name.iter().all(u8::is_ascii_alphanumeric) {
         return Err(Fault::error("ERR syntax error"));
     }
     let record = &server.groups().routes.load().record;
     let greeting = Greeting {
-        history: format!("{}{:016x}", super::history(server.engine()), record.epoch),
+        history: history_name(server, &history),
         databases: server.databases(),
         needs_login: is_protected(server),
         is_sharded: record.is_sharded(),
-        has_source: server.engine().has_source(),
+        has_source: server.engine().has_source() && server.node.migration.follows(),
+        is_extended: true,
+        receipt: history.receipt(server.engine().durable()),
+        succession: history.succession,
         sent_ms: steady_ms(),
     };
     Ok(greeting.encode())
 }
 
 /// Where a standby continues, as far as that can be checked without the disk.
-pub(crate) fn position_of(server: &Server, cursor: &[u8]) -> Result<Position, Fault> {
+pub(crate) fn position_of(
+    server: &Server,
+    cursor: &[u8],
+    is_confirmed: Option<bool>,
+) -> Result<Position, Fault> {
     let position = Signer::of(server.engine()).verify(cursor)?.position;
     let max_lag = server.config().tunables().replica_max_lag.get().unsigned_abs();
     if server.engine().durable().saturating_sub(position.unread()) > max_lag {
-        return Err(Fault::error(
-            "NOCURSOR the standby is further behind than the source's serve-replicas-max-lag",
-        ));
+        return Err(no_cursor(TOO_FAR, is_confirmed).into());
     }
     Ok(position)
 }
 
+/// The error for a standby that seems to be behind. Its remedy is a full copy, so it must not be
+/// taken for one that is ahead.
+fn no_cursor(cause: &str, is_confirmed: Option<bool>) -> String {
+    match is_confirmed {
+        Some(true) => format!("NOCURSOR {cause}"),
+        Some(false) => format!("NOCURSOR {LACKS_WRITES}"),
+        None => format!("NOCURSOR {cause}, and may lack writes if it has been rolled back"),
+    }
+}
+
+/// Refuses a standby that has writes which this store lacks. See [`History::confirms`].
+pub(super) fn check_receipt(
+    pipe: &Pipe,
+    history: &History,
+    receipt: &str,
+) -> Result<Option<bool>, End> {
+    match history.confirms(receipt) {
+        Some(false) => Err(refuse(pipe, &format!("NOCURSOR {LACKS_WRITES}"))),
+        is_confirmed => Ok(is_confirmed),
+    }
+}
+
+fn refuse(pipe: &Pipe, error: &str) -> End {
+    let end = End::Closed(error.into());
+    pipe.link.refuse(end.clone(), error);
+    end
+}
+
 /// Answers a standby's PSYNC, once it is known whether the log continues at `position`.
-pub(super) fn continue_at(pipe: &Pipe, position: Position) -> Result<Position, End> {
-    pipe.await_current()?;
+pub(super) fn continue_at(
+    pipe: &Pipe,
+    position: Position,
+    is_confirmed: Option<bool>,
+) -> Result<Position, End> {
     let engine = pipe.check()?;
     let reader = engine.read_changes(position.clone(), None, true);
     let error = match reader.and_then(|mut reader| reader.read().map(drop)) {
@@ -67,17 +109,13 @@ pub(super) fn continue_at(pipe: &Pipe, position: Position) -> Result<Position, E
             return pipe.send(Part::Preamble, b"+CONTINUE\r\n").map(|()| position);
         }
         Err(FeedError::Diverged) => format!("NOCURSOR {LACKS_WRITES}"),
-        Err(FeedError::Missing) if !engine.follows() => {
-            "NOCURSOR the source no longer has the log that this standby needs".into()
-        }
+        Err(FeedError::Missing) if !engine.follows() => no_cursor(NO_LOG, is_confirmed),
         // Another attempt may reach another node.
         Err(error) => super::refusal(&format!(
             "{error} on this node; name the source's leader, or run FERRICSTORE.FOLLOW RESUME RESYNC"
         )),
     };
-    let end = End::Closed(error.clone());
-    pipe.link.refuse(end.clone(), &error);
-    Err(end)
+    Err(refuse(pipe, &error))
 }
 
 /// Tells a standby why its stream cannot continue. It would otherwise ask for the same part again.

@@ -7,7 +7,7 @@ use ferric_engine::Lsn;
 use crate::base::clock::steady_ms;
 use crate::features::replicas::consumer::Caller;
 use crate::node::server::Server;
-use crate::node::standby::CONSUMER_PREFIX;
+use crate::state::replicas::CONSUMER_PREFIX;
 
 /// Whole segments are kept, so within one the consumer is only renewed, in case it was deleted.
 const RENEWAL_INTERVAL_MS: u64 = 60_000;

@@ -1,23 +1,36 @@
 //! A standby of a real source. `scripts/check standby` has the clusters.
 
+mod copies;
+mod followers;
+mod operator;
 mod scripted;
+mod switchover;
+mod values;
 
 use std::sync::Weak;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::thread;
 
 use super::*;
 use crate::base::control::Control;
+use crate::base::progress::Progress;
 use crate::state::replicaof::records::{Consent, Data};
 
 const RESUME: &str = "FERRICSTORE.FOLLOW RESUME";
 const RESYNC: &str = "FERRICSTORE.FOLLOW RESUME RESYNC";
 const PROMOTE: &str = "REPLICAOF NO ONE";
+const ROLLBACK: &str = "FERRICSTORE.FOLLOW ROLLBACK";
+const FORCE: &str = "FERRICSTORE.FOLLOW STOP FORCE";
+/// A stalled connection passes the first batch of a snapshot after [`fill`], but not the second.
+const STALL_BYTES: usize = 80_000;
+const FILLED_KEYS: usize = 900;
 
-/// The server that answers at the address of a rig's source.
+/// The server that answers at the address of a rig's source, and whether its connections stall.
 #[derive(Clone, Default)]
-struct Address(Arc<Mutex<Weak<Server>>>);
+struct Address(Arc<Mutex<Weak<Server>>>, Arc<AtomicBool>);
 
 impl Address {
     fn of(standby: &Rig, source: &Rig) -> Address {
@@ -40,16 +53,27 @@ impl Address {
         standby.until(|it| it.link != Link::Streaming);
     }
 
+    /// Applies to the next connections.
+    fn set_stalling(&self, stalls: bool) {
+        self.1.store(stalls, Relaxed);
+    }
+
     fn serve(&self, mut socket: TcpStream) -> Option<()> {
         let target = self.0.lock().clone();
         let mut session = target.upgrade()?.connect(local_peer(9)).ok()?;
         session.set_own_thread(true);
         socket.set_read_timeout(Some(std::time::Duration::from_millis(2))).ok()?;
         let mut input = [0; 4096];
+        let mut allowance = if self.1.load(Relaxed) { STALL_BYTES } else { usize::MAX };
         while self.0.lock().ptr_eq(&target) {
             let len = socket.read(&mut input).map_or(Some(0), |it| (it > 0).then_some(it))?;
             let mut out = Vec::new();
-            let next = target.upgrade()?.execute(&mut session, &input[..len], &mut out, true).next;
+            let server = target.upgrade()?;
+            let Progress { next, missing, .. } =
+                server.execute(&mut session, &input[..len], &mut out, true);
+            server.engine().fetch(missing, Box::new(|| ()));
+            out.truncate(allowance);
+            allowance -= out.len();
             socket.write_all(&out).ok().filter(|()| next != Next::Control(Control::Close))?;
         }
         None
@@ -58,6 +82,18 @@ impl Address {
 
 fn on(disk: SimIo) -> Rig {
     Rig::open(disk, TcpListener::bind("127.0.0.1:0").expect("a port"))
+}
+
+/// The status shows a batch before a crash would leave it.
+fn commit(rig: &Rig) {
+    rig.server.wait_for_commit(rig.server.engine().written()).expect("it is committed");
+}
+
+/// A command that gives many keys values of 100 bytes, which do not compress.
+fn fill(prefix: &str) -> String {
+    let mut random = fastrand::Rng::with_seed(1);
+    let mut value = || String::from_iter((0..100).map(|_| random.alphanumeric()));
+    (0..FILLED_KEYS).fold("MSET".into(), |line, n| line + &format!(" {prefix}{n} {}", value()))
 }
 
 /// A source and its standby, which have first run these commands.
@@ -151,7 +187,7 @@ fn a_change_to_a_document_or_a_filter_costs_what_the_change_costs() {
     pass(&source, &standby, "EXPIRE b 3600; CF.DEL c 1; JSON.DEL j $.t; JSON.ARRPOP j $.a");
     assert_equal("j b c m");
     let resent = &source.server.node.replicas.resent_values;
-    assert_eq!(resent.load(std::sync::atomic::Ordering::Relaxed), 0);
+    assert_eq!(resent.load(Relaxed), 0);
 
     // New values and their deltas in one transaction of the standby.
     address.cut(&standby);
@@ -199,7 +235,7 @@ fn the_log_is_kept_for_an_absent_standby_through_restarts_up_to_the_retention() 
     succeed(&source, "CONFIG SET feed-retention 1mb; FERRICSTORE.ONCE FLUSH");
     churn(&source);
     address.lead_to(&source);
-    assert_stops(&standby, "no longer has the log");
+    assert_stops(&standby, "no longer has the log that this standby needs; ");
     assert_eq!(standby.run("GET n"), "$1\r\n3\r\n");
     standby.run(RESYNC);
     pass(&source, &standby, "PING");
@@ -324,7 +360,7 @@ fn the_sources_users_are_copied_and_the_standbys_own_stay() {
     succeed(&standby, "AUTH same 2; AUTH own 1; AUTH admin 1; LOLWUT");
     assert!(standby.run("AUTH gone 1").starts_with("-WRONGPASS"));
     standby.until(|it| it.marked.warning.ends_with(": admin"));
-    standby.run("ACL DELUSER admin");
+    standby.run("ACL DELUSER admin, ACL SETUSER default -lolwut");
     standby.until(|it| it.marked.warning.is_empty());
     assert_eq!(standby.run("ACL GETUSER admin"), source.run("ACL GETUSER admin"));
 }

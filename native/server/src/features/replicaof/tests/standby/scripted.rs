@@ -15,6 +15,9 @@ fn greet(rig: &Rig, change: impl FnOnce(&mut Greeting)) -> (Source, Option<Strin
         is_sharded: false,
         has_source: false,
         sent_ms: steady_ms(),
+        is_extended: false,
+        receipt: String::new(),
+        succession: Default::default(),
     };
     change(&mut greeting);
     let mut source = rig.connected();

@@ -1,22 +1,29 @@
 //! REPLICAOF and FERRICSTORE.FOLLOW. They change the records, and the leader's thread acts on them.
 
+mod rollback;
+mod switch;
+
 use ferric_commands::families::help;
-use ferric_engine::Format;
+use ferric_engine::{Format, Locked};
 use ferric_values::pattern::is_option;
 
 use crate::features::replicaof::status::migration_status;
 use crate::features::replicaof::{Field, Status};
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
+use crate::node::fence;
+use crate::node::server::Server;
 use crate::state::replicaof::records::{
-    Consent, Data, Keys, Link, MAX_CLOCK_DIFFERENCE_MS, Position, Records, SYNTAX, Source,
+    Consent, Data, Keys, Link, MAX_CLOCK_DIFFERENCE_MS, NO_ID, Position, Records, SYNTAX, Source,
 };
 
 pub(crate) const HANDLERS: Handlers = &[
     ("ferricstore.follow|help", print_help),
     ("ferricstore.follow|resume", resume),
+    ("ferricstore.follow|rollback", rollback::run),
     ("ferricstore.follow|start", start),
     ("ferricstore.follow|status", status),
     ("ferricstore.follow|stop", stop),
+    ("ferricstore.follow|switch", switch::run),
     ("replicaof", replicaof),
     ("slaveof", replicaof),
 ];
@@ -29,6 +36,14 @@ const NOT_FOLLOWING: Fault = Fault::error("ERR the store does not follow a sourc
 const INCOMPLETE: Fault = Fault::error(
     "ERR the full sync is incomplete; wait for it, or keep the incomplete data with \
      FERRICSTORE.FOLLOW STOP FORCE",
+);
+const INCOMPLETE_WITH_WAY_BACK: Fault = Fault::error(
+    "ERR the full sync is incomplete; wait for it, or bring the earlier data back with \
+     FERRICSTORE.FOLLOW ROLLBACK. STOP FORCE keeps the incomplete data, and deletes the earlier",
+);
+const FENCED: Fault = Fault::error(
+    "ERR the store is fenced for a switchover, and its successor may accept writes; run `ferricstore \
+     switchover` again, or stop the successor and run FERRICSTORE.FOLLOW STOP FORCE",
 );
 const WOULD_EVICT: Fault = Fault::error(
     "ERR the standby's data exceeds maxmemory, and keys would be evicted; raise that, or accept it \
@@ -53,6 +68,7 @@ fn replicaof(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         if !is_same {
             position.consent = Consent::Anything;
             position.may_copy = false;
+            position.offered.clear();
         }
         (source.host, source.port) = (named.host, named.port);
         add_login(&mut source, login);
@@ -79,6 +95,10 @@ fn start(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         if replace || !is_same {
             position.consent = if replace { Consent::Anything } else { Consent::Nothing };
         }
+        if !is_same {
+            position.offered.clear();
+            position.is_ahead = false;
+        }
         // A script that repeats START during an outage must not allow a copy of whatever returns.
         if !is_same || !position.is_standby || position.link == Link::Stopped {
             position.may_copy = replace;
@@ -94,24 +114,28 @@ fn start(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// `FERRICSTORE.FOLLOW RESUME [RESYNC] [SKIP name ...]`
+/// `FERRICSTORE.FOLLOW RESUME [RESYNC] [DISCARD] [SKIP name ...]`
 fn resume(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     change(ctx, |records| {
         let Records { mut source, mut position } = records.ok_or(NOT_FOLLOWING)?;
         let mut options = args[2..].iter();
+        let has_consent = position.may_copy_any();
         // Without RESYNC, a standby withdraws a request for a copy that has not begun.
         position.may_copy &= !position.is_standby;
+        position.may_discard &= position.data.is_partial();
         while let Some(option) = options.next() {
             if is_option(option, "SKIP") {
                 source.skip(options.next().ok_or(SYNTAX)?.to_vec());
-            } else if is_option(option, "RESYNC") {
+            } else if is_option(option, "RESYNC") || is_option(option, "DISCARD") {
+                position.may_discard |= is_option(option, "DISCARD");
                 // Unless a standby has stopped, its operator cannot know what store will answer.
-                let is_blind = position.is_standby && position.link != Link::Stopped;
+                let is_blind =
+                    position.is_standby && position.link != Link::Stopped && !has_consent;
                 position.consent = if is_blind { Consent::Similar } else { Consent::Anything };
                 position.may_copy = true;
-                // A standby can still be promoted until the snapshot arrives.
+                // The store can still take over until the snapshot arrives.
                 if position.data == Data::Copy && !position.is_standby {
-                    position.data = Data::Mixed;
+                    position.replication_id = NO_ID.into();
                 }
             } else {
                 return Err(SYNTAX);
@@ -153,38 +177,38 @@ fn take_over(ctx: &mut Context<'_, '_>, is_forced: bool) -> Outcome {
         crate::features::replicaof::snapshot::content_counts(server, ctx.access)? == (0, 0)
     };
     let is_complete = !position.data.is_partial() && !has_nothing;
-    // A stopped migration has already reported what is missing, so it needs no FORCE. A standby
-    // promises a state that its source had.
-    if !is_complete && !is_forced && (position.link != Link::Stopped || position.is_standby) {
-        return Err(INCOMPLETE);
+    if !is_complete && !is_forced {
+        check_incomplete(&position)?;
     }
     // The migration may have stopped while this command was waiting, which the job then reports.
     let is_running = position.link != Link::Stopped || ctx.caller.session.job().is_some();
-    // Applying the beginning of a snapshot would spoil a complete standby.
-    let awaits_copy = position.is_standby && position.may_copy;
-    if position.data == Data::Copy && is_running && !is_forced && !awaits_copy {
+    // Applying the beginning of a snapshot would spoil a complete copy.
+    if position.data == Data::Copy && is_running && !is_forced && !position.awaits_copy() {
         ctx.caller.job(|_, done| server.node.migration.drain(done))?;
     }
-    let limit = server.config().eviction().limit();
-    let is_too_large = limit != 0 && ctx.access.exceeds(limit);
+    let is_too_large = exceeds_maxmemory(ctx);
     let keys = Keys::new(ctx.access);
     ctx.access.set_adds_data(false);
     let mut locked = keys.lock(ctx.access)?;
     // Unreadable records have no ID, and must be removable.
     if !is_forced && (position.id != 0 || position.link != Link::Stopped) {
         // The stored position, because a snapshot may have begun to arrive since the check above.
-        let standby = keys.read_position(&mut locked)?.filter(|it| it.is_standby);
-        let evicts = is_too_large && server.config().eviction().has_policy();
-        standby.map_or(Ok(()), |position| check_promotion(&position, evicts))?;
+        let stored = keys.read_position(&mut locked)?.unwrap_or_default();
+        if stored.handover.is_some() && !position.is_restored() {
+            return Err(FENCED);
+        } else if stored.data.is_partial() && !position.data.is_partial() {
+            check_incomplete(&stored)?;
+        } else if stored.is_standby {
+            check_promotion(server, &stored, is_too_large)?;
+        }
     }
-    keys.write(&mut locked, None)?;
-    server.node.idle_times.begin_serving(server.engine().clock_ms());
-    server.engine().set_has_source(false);
-    server.node.migration.publish(None);
+    accept_writes(server, &keys, &mut locked)?;
     drop(locked);
     log::info!("migration: taking over at the source's offset {}", position.offset);
     if !is_complete {
         log::warn!("migration: the full sync was incomplete, so keys are missing or outdated");
+    } else if position.data == Data::Own {
+        log::warn!("migration: nothing was copied, so the store has only its own earlier data");
     } else if position.data == Data::Copy && position.link != Link::Streaming {
         log::warn!("migration: the source's later writes may be missing: {}", position.error);
     }
@@ -196,11 +220,36 @@ fn take_over(ctx: &mut Context<'_, '_>, is_forced: bool) -> Outcome {
     Ok(())
 }
 
-/// Refuses a promotion after which the data would not be what the source had.
-fn check_promotion(position: &Position, evicts: bool) -> Outcome {
-    if position.data.is_partial() {
+fn accept_writes(server: &Server, keys: &Keys, locked: &mut Locked<'_, '_>) -> Outcome {
+    keys.write(locked, None)?;
+    server.node.idle_times.begin_serving(server.engine().clock_ms());
+    server.engine().set_has_source(false);
+    server.node.migration.publish(None);
+    Ok(())
+}
+
+fn exceeds_maxmemory(ctx: &mut Context<'_, '_>) -> bool {
+    let limit = ctx.caller.server.config().eviction().limit();
+    limit != 0 && ctx.access.exceeds(limit)
+}
+
+/// Decides on a takeover with incomplete data. A stopped migration has already reported what is
+/// missing, so it needs no FORCE. A standby promises a state that its source had.
+fn check_incomplete(position: &Position) -> Outcome {
+    if position.is_restored() {
         Err(INCOMPLETE)
-    } else if evicts {
+    } else if position.kept != 0 && !position.may_discard {
+        Err(INCOMPLETE_WITH_WAY_BACK)
+    } else if position.link != Link::Stopped || position.is_standby {
+        Err(INCOMPLETE)
+    } else {
+        Ok(())
+    }
+}
+
+/// Refuses a promotion after which a complete copy would not stay what the source had.
+fn check_promotion(server: &Server, position: &Position, is_too_large: bool) -> Outcome {
+    if is_too_large && server.config().eviction().has_policy() {
         Err(WOULD_EVICT)
     } else if position.marked.clock_ahead_ms > MAX_CLOCK_DIFFERENCE_MS {
         Err(WOULD_EXPIRE)
@@ -214,6 +263,25 @@ fn change(
     ctx: &mut Context<'_, '_>,
     edit: impl FnOnce(Option<Records>) -> Result<Option<Records>, Fault>,
 ) -> Outcome {
+    let stored = store(ctx, |records| {
+        Ok(edit(records)?.map(|Records { source, mut position }| {
+            // A full copy takes the place of a switchover that cannot be finished.
+            position.handover.take_if(|_| position.may_copy);
+            Records { source, position: position.with_link(Link::Connecting) }
+        }))
+    })?;
+    if let Some(address) = stored.map(|it| it.source.address()) {
+        log::info!("migration: following {address}; clients cannot write until REPLICAOF NO ONE");
+    }
+    Ok(())
+}
+
+/// Stores and returns the records that `edit` returns, if any, under a new ID. The reply waits
+/// until no client's write can still take effect.
+fn store(
+    ctx: &mut Context<'_, '_>,
+    edit: impl FnOnce(Option<Records>) -> Result<Option<Records>, Fault>,
+) -> Result<Option<Records>, Fault> {
     let server = ctx.caller.server;
     if ctx.access.is_in_transaction() {
         return Err(IN_TRANSACTION);
@@ -221,28 +289,31 @@ fn change(
     if server.is_clustered() && ctx.access.format() < Format::V5 {
         return Err(NOT_FINALIZED);
     }
+    fence::request(ctx)?;
     let keys = Keys::new(ctx.access);
+    ctx.access.set_adds_data(false);
     let mut locked = keys.lock(ctx.access)?;
     let mut records = keys.read(&mut locked)?;
     // The operator reacts to the status, which shows a stop before it is stored.
     if let Some(Records { position, .. }) = &mut records
-        && server.node.migration.shows_stop(position.id)
+        && let Some(shown) = server.node.migration.shown_stop(position.id)
     {
         position.link = Link::Stopped;
+        position.offered = shown.offered;
+        position.is_ahead = shown.is_ahead;
+        position.may_copy = shown.may_copy;
     }
-    let Some(Records { source, position }) = edit(records)? else { return Ok(()) };
+    let Some(Records { source, position }) = edit(records)? else { return Ok(None) };
     let (id, timeline) = (fastrand::u64(1..), server.engine().timeline().0);
-    let position = Position { id, timeline, ..position.with_link(Link::Connecting) };
-    let (address, records) = (source.address(), Records { source, position });
+    let records = Records { source, position: Position { id, timeline, ..position } };
     keys.write(&mut locked, Some(records.clone()))?;
     server.engine().set_has_source(true);
-    server.node.migration.publish(Some(records));
+    server.node.migration.publish(Some(records.clone()));
     drop(locked);
     // Clients blocked in a pop get READONLY.
     server.node.blocked.wake_all();
-    log::info!("migration: following {address}; clients cannot write until REPLICAOF NO ONE");
     await_sync(ctx);
-    Ok(())
+    Ok(Some(records))
 }
 
 /// Delays the reply until the change is synced. A takeover that a crash undid would let the source
@@ -314,11 +385,16 @@ fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         "    Follow Redis, Valkey or FerricStore. Without REPLACE, the store must be empty.",
         "STATUS",
         "    Return the state, progress and lag, or nil if the store follows no server.",
-        "RESUME [RESYNC] [SKIP <name> ...]",
+        "RESUME [RESYNC] [DISCARD] [SKIP <name> ...]",
         "    Continue a stopped migration. RESYNC copies the source again, whatever it contains.",
+        "    DISCARD is RESYNC without keeping the replaced data until the copy is complete.",
         "    SKIP leaves out the types and commands of that name that cannot be applied.",
+        "ROLLBACK",
+        "    End an incomplete full sync, and bring back the data that it has replaced.",
         "STOP [FORCE]",
         "    Take over, as REPLICAOF NO ONE does. FORCE does so at once, even during a full sync.",
+        "SWITCH <step> [<argument> ...]",
+        "    Internal: one step of `ferricstore switchover`.",
     ];
     help(ctx.reply, "FERRICSTORE.FOLLOW", &lines)
 }

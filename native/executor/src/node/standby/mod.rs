@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!  REPLCONF ferricstore-standby NAME   ─►  a Greeting
+//!  REPLCONF ferricstore-receipt TEXT   ─►  OK; only if the Greeting `is_extended`
 //!  PSYNC ? -1                          ─►  a snapshot, then the stream
 //!  PSYNC CURSOR OFFSET                 ─►  the stream, or NOCURSOR; never a snapshot
 //! ```
@@ -9,22 +10,30 @@
 //! Each [`Message`] is the argument of `REPLCONF ferricstore-standby` in the stream, or the value
 //! of an auxiliary field of that name in the snapshot.
 
+pub mod absence;
+pub mod settings;
+pub mod values;
+
 use std::collections::BTreeMap;
 
 use ferric_commands::table::lookup;
-use ferric_engine::ReadError;
+use ferric_engine::{Meta, NumberedPage, ReadError};
 use ferric_fields::{Reader, Writer};
 
 use crate::node::context::Fault;
 use crate::node::once;
 use crate::node::server::Server;
 use crate::state::acl::{DatabaseScope, tokens};
+use crate::state::replicas::history::Succession;
 use crate::state::search::definitions;
 
 /// The name of the REPLCONF option and of the auxiliary field.
 pub const OPTION: &str = "ferricstore-standby";
-/// The start of the names of standbys among the change feed's consumers.
-pub const CONSUMER_PREFIX: &str = "standby:";
+/// With this option a standby shows what it has, and that it knows all of [`Message`].
+pub const RECEIPT_OPTION: &str = "ferricstore-receipt";
+/// The reason after `NOCURSOR` when the standby has the better copy.
+pub const LACKS_WRITES: &str =
+    "the source lacks writes that this standby has, as an older copy of its directory would";
 /// The reserved key with the users that were last copied, as a [`Message::Users`].
 pub const USERS_KEY: &[u8] = b"source/users";
 
@@ -70,12 +79,26 @@ pub struct Greeting {
     pub has_source: bool,
     /// The source's monotonic clock.
     pub sent_ms: u64,
+    /// False for release 0.4.0, whose greeting ends here.
+    pub is_extended: bool,
+    /// For all that is committed, which a snapshot will have.
+    pub receipt: String,
+    pub succession: Succession,
 }
 
 impl Greeting {
     pub fn encode(&self) -> String {
-        let Greeting { history, databases, needs_login, is_sharded, has_source, sent_ms } = self;
-        format!("STANDBY {history} {databases} {needs_login} {is_sharded} {has_source} {sent_ms}")
+        let Greeting { history, databases, needs_login, is_sharded, has_source, sent_ms, .. } =
+            self;
+        let Succession { ticket, cursor } = &self.succession;
+        let more = if self.is_extended {
+            format!(" 2 {} {ticket} {cursor}", self.receipt)
+        } else {
+            String::new()
+        };
+        format!(
+            "STANDBY {history} {databases} {needs_login} {is_sharded} {has_source} {sent_ms}{more}"
+        )
     }
 
     pub fn decode(text: &str) -> Option<Greeting> {
@@ -87,6 +110,12 @@ impl Greeting {
             is_sharded: words.next()?.parse().ok()?,
             has_source: words.next()?.parse().ok()?,
             sent_ms: words.next()?.parse().ok()?,
+            is_extended: words.next().is_some(),
+            receipt: words.next().unwrap_or_default().into(),
+            succession: Succession {
+                ticket: words.next().unwrap_or_default().into(),
+                cursor: words.next().unwrap_or_default().into(),
+            },
         })
     }
 }
@@ -106,6 +135,9 @@ pub struct Mark<'a> {
     pub wall_ms: u64,
     /// A problem of the source that the standby's operator should know, or nothing.
     pub warning: &'a [u8],
+    /// See [`Marked`](crate::state::replicaof::records::Marked). Release 0.4.0 sends neither.
+    pub receipt: &'a [u8],
+    pub ticket: &'a [u8],
 }
 
 pub enum Message<'a> {
@@ -132,15 +164,30 @@ pub enum Message<'a> {
         /// Those that the source has copied when it was a standby, perhaps of the receiver.
         inherited: Users,
     },
+    /// The source's [`settings::capture`]. Release 0.4.0 knows neither this nor the following.
+    Settings(settings::Settings),
+    /// Pages of the next `Value` of this key.
+    Pages {
+        key: &'a [u8],
+        family: u64,
+        is_first: bool,
+        pages: Vec<NumberedPage<'a>>,
+    },
+    /// A key of the selected database has this record.
+    Value {
+        key: &'a [u8],
+        meta: Meta,
+        image: &'a [u8],
+    },
 }
 
 impl<'a> Message<'a> {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::default();
         match *self {
-            Message::Mark(Mark { cursor, age_ms, sent_ms, wall_ms, warning }) => {
+            Message::Mark(Mark { cursor, age_ms, sent_ms, wall_ms, warning, receipt, ticket }) => {
                 out.number(b'm').bytes(cursor).number(age_ms).number(sent_ms).number(wall_ms);
-                out.bytes(warning);
+                out.bytes(warning).bytes(receipt).bytes(ticket);
             }
             Message::Stop(reason) => _ = out.number(b's').bytes(reason),
             Message::Record { key, expiry_ms, value } => {
@@ -155,6 +202,18 @@ impl<'a> Message<'a> {
                     out.list(&Vec::from_iter(users), |out, it| _ = out.bytes(it.0).bytes(it.1));
                 }
             }
+            Message::Settings(ref all) => {
+                out.number(b'c')
+                    .list(&Vec::from_iter(all), |out, it| _ = out.bytes(it.0).bytes(it.1));
+            }
+            Message::Pages { key, family, is_first, ref pages } => {
+                out.number(b'p').bytes(key).number(family).number(is_first);
+                out.list(pages, |out, (number, page)| _ = out.number(*number).bytes(page));
+            }
+            Message::Value { key, meta, image } => {
+                out.number(b'v').bytes(key).number(meta.kind).number(meta.flags);
+                out.number(meta.expiry_ms).number(meta.contents_expiry_ms).bytes(image);
+            }
         }
         out.finish()
     }
@@ -168,6 +227,8 @@ impl<'a> Message<'a> {
                 sent_ms: input.number()?,
                 wall_ms: input.number()?,
                 warning: input.bytes()?,
+                receipt: input.bytes().unwrap_or_default(),
+                ticket: input.bytes().unwrap_or_default(),
             }),
             b's' => Message::Stop(input.bytes()?),
             b'r' => Message::Record {
@@ -189,6 +250,25 @@ impl<'a> Message<'a> {
                 };
                 Message::Users { needs_login, users: read()?, inherited: read()? }
             }
+            b'c' => Message::Settings(
+                input.list(|it| Some((it.text()?, it.bytes()?.to_vec())))?.into_iter().collect(),
+            ),
+            b'p' => Message::Pages {
+                key: input.bytes()?,
+                family: input.number()?,
+                is_first: input.flag()?,
+                pages: input.list(|it| Some((it.number()?, it.bytes()?)))?,
+            },
+            b'v' => Message::Value {
+                key: input.bytes()?,
+                meta: Meta {
+                    kind: input.number()?,
+                    flags: input.number()?,
+                    expiry_ms: input.number()?,
+                    contents_expiry_ms: input.number()?,
+                },
+                image: input.bytes()?,
+            },
             _ => return None,
         })
     }

@@ -1,0 +1,114 @@
+//! Values keep their form on a standby, and reading them there changes nothing.
+
+use super::*;
+
+fn numbers(count: usize) -> String {
+    (0..count).map(|n| format!(" {n:030}")).collect()
+}
+
+#[track_caller]
+fn assert_equal(source: &Rig, standby: &Rig) {
+    let digest = source.run("DEBUG DIGEST");
+    assert!(!digest.starts_with('-'), "{digest}");
+    assert_eq!(standby.run("DEBUG DIGEST"), digest);
+}
+
+#[test]
+fn sparse_bitmaps_stay_small_in_the_snapshot_and_in_the_stream() {
+    let set = |key| format!("SETBIT {key} 80000000 1; SETBIT {key} 7 1");
+    let (source, standby, _) = pair(&set("a"), "PING");
+    pass(&source, &standby, &format!("{}; COPY a c; SETBIT a 160000000 1", set("b")));
+    assert_eq!(
+        standby.run("MULTI, GETBIT a 7, GETBIT b 7, GETBIT c 80000000, EXEC"),
+        "*3\r\n:1\r\n:1\r\n:1\r\n"
+    );
+    let bytes = standby.server.engine().stats().data_bytes;
+    assert!(bytes < 100_000, "{bytes}");
+}
+
+#[test]
+fn a_large_stream_keeps_a_pending_entry_that_was_trimmed() {
+    let adds: String = (1..=40).map(|id| format!("XADD x {id}{}; ", numbers(10))).collect();
+    let (source, standby, _) = pair(
+        &format!(
+            "CONFIG SET page-size 512 stream-node-max-entries 2; {adds}XGROUP CREATE x g 0; \
+             XREADGROUP GROUP g c COUNT 1 STREAMS x >; XTRIM x MAXLEN 30"
+        ),
+        "PING",
+    );
+    pass(&source, &standby, "XDEL x 20; COPY x y");
+    for read in ["XPENDING x g", "XPENDING y g", "XRANGE x - +", "XRANGE y - +"] {
+        assert_eq!(standby.run(read), source.run(read));
+    }
+}
+
+#[test]
+fn values_arrive_as_pages_and_outlast_their_collection_and_a_restart() {
+    let elements = numbers(400);
+    let (source, standby, _) = pair("CONFIG SET page-size 512", "PING");
+    for add in ["RPUSH l", "HSET h", "SADD s", "ZADD z"] {
+        pass(&source, &standby, &format!("{add}{elements}; {add} 1 2"));
+    }
+    source.server.engine().tidy_pages();
+    pass(&source, &standby, "COPY l l2; COPY h h2; COPY s s2; COPY z z2; DEL s");
+    let engine = standby.server.engine();
+    let is_paged = standby.server.with_access(|access| {
+        let key =
+            access.key(0, ferric_commands::slot::shard_of(b"l2", standby.server.shards()), b"l2");
+        Ok(access.acquire(&key)?.peek(&key)?.map(|it| ferric_values::registry::is_paged(it.meta)))
+    });
+    assert_eq!(is_paged, Ok(Some(true)));
+    standby.run(RESYNC);
+    pass(&source, &standby, "LPOP l2 100; HSET h2 1 3; SPOP s2 100; ZPOPMIN z2 50; DEL l h z");
+    engine.tidy_pages();
+    assert_equal(&source, &standby.restarted());
+}
+
+#[test]
+fn renames_among_other_writes_of_a_transaction_give_the_same_data() {
+    let (source, standby, _) = pair("CONFIG SET page-size 512", "PING");
+    let list = numbers(60);
+    for commands in [
+        "RENAME a t, RENAME b a, RENAME t b",
+        "RENAME b c, RENAME a b, RPUSH a new, PEXPIREAT c 99999999999999",
+        "RPUSH a x, RENAME a c",
+        "RENAME a c, RPUSH c x",
+        "RENAMENX a b, COPY a c",
+        "RENAME a c, COPY c a, COPY c d",
+        "RENAME a c, RENAME c a",
+        "RPUSH b x, RENAME a b",
+        "MOVE a 1, RENAME b c, SWAPDB 0 1",
+        "MOVE a 1, FLUSHDB",
+    ] {
+        succeed(&source, &format!("SELECT 1, FLUSHDB; FLUSHDB; RPUSH a{list}; RPUSH b b{list}"));
+        pass(&source, &standby, "RPUSH a 1; RPUSH b 2");
+        pass(&source, &standby, &format!("MULTI, {commands}, EXEC"));
+        assert_equal(&source, &standby);
+    }
+}
+
+#[test]
+fn reading_a_standby_writes_nothing_and_a_count_keeps_growing() {
+    let writes = format!(
+        "PFADD p{}; TDIGEST.CREATE t; TDIGEST.ADD t 3 1 2; HSET h a 1 b 2; XADD x 1 a b",
+        numbers(4000)
+    );
+    let (source, standby, address) = pair(&writes, "PING");
+    pass(&source, &standby, "PFADD p one two three");
+    // A stopped standby stores no marks.
+    let other = Rig::new();
+    address.lead_to(&other);
+    standby.until_stopped();
+    wait_until!(standby.server.node.migration.view.lock().connection.is_none());
+    let written = standby.server.engine().written();
+    succeed(
+        &standby,
+        "PFCOUNT p; EVAL return(redis.call('PFCOUNT','p')) 0; TDIGEST.QUANTILE t 0.5",
+    );
+    succeed(&standby, "TDIGEST.CDF t 1; TDIGEST.INFO t; HGETALL h; XREAD STREAMS x 0; TOUCH p");
+    assert_eq!(standby.server.engine().written(), written);
+    address.lead_to(&source);
+    standby.run(RESUME);
+    pass(&source, &standby, &format!("PFADD p{}", numbers(6000)));
+    assert_eq!(standby.run("PFCOUNT p"), source.run("PFCOUNT p"));
+}

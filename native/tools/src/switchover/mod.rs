@@ -1,0 +1,153 @@
+//! `switchover`: moves the writes from a source to its standby or its Redis replica.
+//!
+//! The servers store every step, so this keeps no state, and continues wherever it finds them.
+//! `FERRICSTORE.FOLLOW SWITCH` describes the steps.
+
+mod options;
+mod redis;
+mod side;
+mod standby;
+
+use std::ffi::OsString;
+use std::time::{Duration, Instant};
+
+use crate::{EXIT_FAILED, EXIT_OK, Outcome, print};
+pub(crate) use options::HELP;
+use options::Options;
+use side::{Fields, Side};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How often the ticket is logged again, for a follower that has reconnected since.
+const SEAL_INTERVAL: Duration = Duration::from_secs(1);
+/// Writers wait for the follower to catch up, so the fence waits until it is this close.
+const MAX_LAG_MS: u64 = 500;
+
+struct Switchover {
+    a: Side,
+    b: Side,
+    options: Options,
+    /// From the fence on, a failure may leave neither server writable.
+    may_be_fenced: bool,
+}
+
+/// Runs the command and returns its exit status.
+pub(crate) fn run(args: &[OsString]) -> u8 {
+    match options::parse(args).and_then(|options| options.map(switch).transpose()) {
+        Ok(None) => print(HELP, EXIT_OK),
+        Ok(Some(())) => EXIT_OK,
+        Err(error) => {
+            eprintln!("ferricstore switchover: {error}");
+            EXIT_FAILED
+        }
+    }
+}
+
+fn switch(options: Options) -> Outcome<()> {
+    let [a, b] = options.endpoints.each_ref().map(|it| Side::open(it, options.timeout));
+    let mut run = Switchover { a: a?, b: b?, options, may_be_fenced: false };
+    if !run.a.is_ferricstore {
+        return Err(
+            format!("{} is not FerricStore; to leave Redis, use `import --follow`", run.a).into()
+        );
+    }
+    let source = run.a.state()?;
+    run.may_be_fenced = !source.get("successor").is_empty();
+    let outcome = match run.b.is_ferricstore {
+        true => standby::switch(&mut run, &source),
+        false => redis::switch(&mut run, &source),
+    };
+    let Switchover { a, b, may_be_fenced, .. } = run;
+    outcome.map_err(|error| match may_be_fenced {
+        true => format!(
+            "{error}\n{a} may be fenced, so run this again. If {b} is lost, keep it from starting, \
+             and send FERRICSTORE.FOLLOW STOP FORCE to {a}"
+        )
+        .into(),
+        false => error,
+    })
+}
+
+/// Prints a line. A closed output must not interrupt the switchover.
+fn say(line: &str) {
+    print(&format!("{line}\n"), EXIT_OK);
+}
+
+impl Switchover {
+    /// Polls until `step` returns true. Returns false after the timeout.
+    fn wait(&mut self, step: &mut dyn FnMut(&mut Switchover) -> Outcome<bool>) -> Outcome<bool> {
+        let began = Instant::now();
+        while !step(self)? {
+            if began.elapsed() > self.options.timeout {
+                return Ok(false);
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        Ok(true)
+    }
+
+    /// Checks that A accepts writes, or is fenced for this successor.
+    fn check_source(&self, source: &Fields, successor: &str) -> Outcome<()> {
+        match source.get("successor") {
+            "" if source.get("id") == "0" => Ok(()),
+            "" => Err(format!("{} itself follows a server; name the source first", self.a).into()),
+            fenced if fenced == successor => Ok(()),
+            other => Err(format!("{} is fenced for another server, {other}", self.a).into()),
+        }
+    }
+
+    fn report(&mut self, mut differences: Vec<String>) -> Outcome<()> {
+        if self.a.info()?.get("served_replicas").parse().is_ok_and(|count: u64| count > 1) {
+            differences.push(format!("the other followers of {} get no more writes", self.a));
+        }
+        match differences.is_empty() {
+            true => say(&format!("No differences found on {}.", self.b)),
+            false => say(&format!("Differences on {}:\n  {}", self.b, differences.join("\n  "))),
+        }
+        Ok(())
+    }
+
+    /// The command with which A would follow B.
+    fn start_command(&self) -> Outcome<Vec<Vec<u8>>> {
+        let follow = &self.options.follow;
+        Ok(follow.start_command(follow.source.host_and_port(), false)?)
+    }
+
+    /// Fences A, and polls `promote` with the ticket until that returns true. After the timeout, it
+    /// lifts the fence, provided that `withdraw` has made sure that B does not take over.
+    fn hand_over(
+        &mut self,
+        [successor, id]: [&str; 2],
+        promote: &dyn Fn(&mut Switchover, &str) -> Outcome<bool>,
+        withdraw: &dyn Fn(&mut Switchover) -> Outcome<()>,
+    ) -> Outcome<()> {
+        let mut fence = self.start_command()?;
+        fence.splice(1..2, ["SWITCH", "FENCE", successor].map(Vec::from));
+        let began = Instant::now();
+        self.may_be_fenced = true;
+        self.a.ask(&fence)?;
+        let mut ticket = String::new();
+        let mut seal_at = began;
+        let is_promoted = self.wait(&mut |run| {
+            if Instant::now() >= seal_at {
+                ticket = run.a.step(&["SEAL", successor, id])?;
+                seal_at = Instant::now() + SEAL_INTERVAL;
+            }
+            promote(run, &ticket)
+        })?;
+        if !is_promoted {
+            withdraw(self)?;
+            self.a.step(&["CANCEL", &ticket])?;
+        }
+        self.may_be_fenced = false;
+        let Switchover { a, b, .. } = self;
+        if !is_promoted {
+            return Err(format!(
+                "{b} has not got the last write in time, so {a} accepts writes again"
+            )
+            .into());
+        }
+        let pause_ms = began.elapsed().as_millis();
+        say(&format!("{b} accepts writes, {pause_ms} ms after the fence. Move the clients there."));
+        Ok(())
+    }
+}

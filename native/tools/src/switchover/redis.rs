@@ -1,0 +1,132 @@
+//! A switchover to a Redis or Valkey replica: the cut-back of a trial.
+
+use super::side::{Fields, Side};
+use super::{MAX_LAG_MS, Switchover, say};
+use crate::Outcome;
+use crate::client::{items, text};
+
+/// The settings that both servers have, and that applications notice.
+const SETTINGS: [&str; 6] = [
+    "databases",
+    "maxmemory",
+    "maxmemory-policy",
+    "notify-keyspace-events",
+    "proto-max-bulk-len",
+    "timeout",
+];
+
+pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
+    let successor = format!("redis:{}", run.options.follow.source);
+    run.check_source(source, &successor)?;
+    if run.b.info()?.get("role") == "master" {
+        if !std::mem::take(&mut run.may_be_fenced) {
+            return Err(format!("{} is not a replica", run.b).into());
+        }
+        say(&format!("{} accepts writes already.", run.b));
+        return if run.options.is_dry_run { Ok(()) } else { finish(run) };
+    }
+    let is_current = |link: Fields| {
+        link.get("state") == "online"
+            && link.get("lag_ms").parse().is_ok_and(|it: u64| it < MAX_LAG_MS)
+    };
+    let was_fenced = run.may_be_fenced;
+    if !was_fenced && !run.wait(&mut |run| link(run).map(is_current))? {
+        return Err(format!(
+            "{} is not a replica that has caught up with {}; see INFO replication there. In a \
+             cluster, name the node that it follows",
+            run.b, run.a
+        )
+        .into());
+    }
+    let differences = differences(run)?;
+    run.report(differences)?;
+    if run.options.is_dry_run {
+        return Ok(());
+    }
+    let promote = |run: &mut Switchover, ticket: &str| {
+        if link(run)?.get("ticket") != ticket {
+            return Ok(false);
+        }
+        run.b.ask(&["REPLICAOF", "NO", "ONE"]).map(|_| true)
+    };
+    // Nothing can withdraw a REPLICAOF NO ONE that an earlier run may have on its way.
+    let withdraw = |run: &mut Switchover| match !was_fenced && run.b.info()?.get("role") != "master"
+    {
+        true => Ok(()),
+        false => Err(format!("{} has not confirmed the last write in time", run.b).into()),
+    };
+    run.hand_over([&successor, "0"], &promote, &withdraw)?;
+    finish(run)
+}
+
+/// The line of A's INFO about B. Unlike its address, its replication ID is its own.
+fn link(run: &mut Switchover) -> Outcome<Fields> {
+    let replica = run.b.info()?;
+    let is_up = replica.get("master_link_status") == "up";
+    let source = run.a.info()?;
+    let mut links = source.0.values().map(|line| Fields::split(line.split(','), '='));
+    Ok(links.find(|it| is_up && it.get("id") == replica.get("master_replid")).unwrap_or_default())
+}
+
+fn finish(run: &mut Switchover) -> Outcome<()> {
+    if let Err(why) = run.b.call(&["CONFIG", "REWRITE"])? {
+        say(&format!(
+            "Make sure that {} does not restart as a replica. CONFIG REWRITE: {why}",
+            run.b
+        ));
+    }
+    say(&format!("{} keeps its data, and stays read-only.", run.a));
+    Ok(())
+}
+
+fn differences(run: &mut Switchover) -> Outcome<Vec<String>> {
+    type Read = fn(&mut Side) -> Outcome<Result<Fields, String>>;
+    let subjects: [(&str, Read); 3] =
+        [("users or their passwords", users), ("settings", settings), ("search indexes", indexes)];
+    let mut lines = Vec::new();
+    for (subject, read) in subjects {
+        match (read(&mut run.a)?, read(&mut run.b)?) {
+            (Ok(a), Ok(b)) => {
+                let names = a.0.iter().filter(|(name, value)| b.0.get(*name) != Some(value));
+                let names = Vec::from_iter(names.map(|(name, _)| name.as_str())).join(", ");
+                lines.extend(
+                    (!names.is_empty())
+                        .then(|| format!("these {subject} differ from the source's: {names}")),
+                );
+            }
+            (Err(why), _) | (_, Err(why)) => {
+                lines.push(format!("cannot compare the {subject}: {why}"))
+            }
+        }
+    }
+    Ok(lines)
+}
+
+/// The rules of each user, without those that releases show differently.
+fn users(side: &mut Side) -> Outcome<Result<Fields, String>> {
+    let user = |line| {
+        let line = text(line);
+        let mut words = line.split(' ').skip(1);
+        let name = words.next().unwrap_or_default().to_owned();
+        let is_implied =
+            |word: &&str| matches!(*word, "sanitize-payload" | "resetchannels" | "alldbs");
+        let mut rules: Vec<_> = words.filter(|word| !is_implied(word)).collect();
+        rules.sort_unstable();
+        (name, rules.join(" "))
+    };
+    let list = side.call(&["ACL", "LIST"])?;
+    Ok(list.as_ref().map(|it| Fields(items(it).iter().map(user).collect())).map_err(String::clone))
+}
+
+fn settings(side: &mut Side) -> Outcome<Result<Fields, String>> {
+    Ok(side.call(&[&["CONFIG", "GET"], &SETTINGS[..]].concat())?.map(|it| Fields::of_map(&it)))
+}
+
+fn indexes(side: &mut Side) -> Outcome<Result<Fields, String>> {
+    Ok(match side.call(&["FT._LIST"])? {
+        Err(why) if why.starts_with("ERR unknown command") => Ok(Fields::default()),
+        list => list.map(|it| {
+            Fields(items(&it).iter().map(|name| (text(name).into(), String::new())).collect())
+        }),
+    })
+}

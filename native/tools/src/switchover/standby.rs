@@ -1,0 +1,105 @@
+//! A switchover to a standby.
+
+use std::time::Instant;
+
+use super::side::{Fields, Side};
+use super::{MAX_LAG_MS, Switchover, say};
+use crate::Outcome;
+use crate::client::Connection;
+use crate::import::follow::{COMMAND, Status};
+
+pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
+    let standby = run.b.state()?;
+    if standby.get("id") == "0" {
+        return finish(run, source, &standby);
+    }
+    run.check_source(source, standby.get("name"))?;
+    if !standby.get("obstacle").is_empty() {
+        return Err(format!("{}: {}", run.b, standby.get("obstacle")).into());
+    } else if standby.get("followed") != source.get("history") {
+        return Err(format!("{} is not a standby of the data on {}", run.b, run.a).into());
+    }
+    check_login(run)?;
+    // A source that is fenced already gets its writes back only by the timeout below.
+    let status = match run.may_be_fenced {
+        true => run.b.status()?,
+        false => await_current(run, |run| &mut run.b)?,
+    };
+    run.report(status.text("warning").split_terminator("; ").map(String::from).collect())?;
+    if run.options.is_dry_run {
+        return Ok(());
+    }
+    let promote = |run: &mut Switchover, ticket: &str| match run.b.call(&[
+        COMMAND,
+        "SWITCH",
+        "ACCEPT",
+        ticket,
+        source.get("name"),
+    ])? {
+        Ok(_) => Ok(true),
+        Err(error) if error.starts_with("TRYAGAIN") => Ok(false),
+        Err(error) => Err(format!("{}: {error}", run.b).into()),
+    };
+    let withdraw = |run: &mut Switchover| run.b.ask(&[COMMAND, "RESUME"]).map(drop);
+    run.hand_over([standby.get("name"), standby.get("id")], &promote, &withdraw)?;
+    await_reversal(run)
+}
+
+/// Continues where B accepts writes.
+fn finish(run: &mut Switchover, source: &Fields, standby: &Fields) -> Outcome<()> {
+    run.may_be_fenced = false;
+    let Switchover { a, b, .. } = run;
+    let ticket = source.get("ticket");
+    let is_accepted = !ticket.is_empty() && ticket == standby.get("accepted");
+    if !is_accepted && source.get("followed") != standby.get("history") {
+        return Err(format!(
+            "{b} accepts writes, and has not taken over from {a} by a switchover; make one the \
+             standby of the other with `import --follow`"
+        )
+        .into());
+    }
+    say(&format!("{b} accepts writes already."));
+    if run.options.is_dry_run {
+        return Ok(());
+    } else if is_accepted || run.options.follow.is_wanted {
+        // The last run may have had a wrong address.
+        run.a.ask(&run.start_command()?)?;
+    }
+    await_reversal(run)
+}
+
+/// Tries the login that A will use, while a mistake costs nothing.
+fn check_login(run: &Switchover) -> Outcome<()> {
+    let mut endpoint = run.options.endpoints[1].clone();
+    endpoint.user.clone_from(&run.options.follow.source.user);
+    endpoint.password.clone_from(&run.options.follow.source.password);
+    let reply = Connection::open(&endpoint).and_then(|mut it| it.ask(&["REPLCONF"]));
+    reply
+        .map(drop)
+        .map_err(|why| format!("{} could not follow {}: {why}; see --follow", run.a, run.b).into())
+}
+
+/// Waits until a standby has a recent state from after this call.
+fn await_current(run: &mut Switchover, side: fn(&mut Switchover) -> &mut Side) -> Outcome<Status> {
+    let began = Instant::now();
+    let is_current = run.wait(&mut |run| {
+        let max_lag_ms = MAX_LAG_MS.min(began.elapsed().as_millis() as u64);
+        let status = side(run).status()?;
+        match status.text("state") {
+            "stopped" => Err(format!("{} has {}", side(run), status.line()).into()),
+            state => Ok(state == "streaming" && status.number("lag_ms") < max_lag_ms),
+        }
+    })?;
+    let status = side(run).status()?;
+    if !is_current {
+        return Err(format!("{} has not caught up in time ({})", side(run), status.line()).into());
+    }
+    Ok(status)
+}
+
+fn await_reversal(run: &mut Switchover) -> Outcome<()> {
+    await_current(run, |run| &mut run.a)
+        .map_err(|why| format!("{why}\nIt stays read-only. Check --follow, and run this again"))?;
+    say(&format!("{} is the standby of {}.", run.a, run.b));
+    Ok(())
+}

@@ -1,0 +1,107 @@
+"""`ferricstore switchover`, and what the tools say of a source and its followers."""
+
+import socket
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+from migration.balancer import Balancer
+from support import HOST, TIMEOUT_S, Process, Refused, Server, free_port, wait_until
+
+Servers = Callable[..., Server]
+
+
+def tool(server: Server, *words: object) -> tuple[int, str]:
+    command = [server.program, *map(str, words)]
+    ended = subprocess.run(command, env=server.env, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+    print(ended.stdout, ended.stderr)
+    return ended.returncode, ended.stdout + ended.stderr
+
+
+def attach(follower: Process, port: int) -> None:
+    client = follower.connect()
+    client("REPLICAOF", HOST, port)
+    wait_until("it follows", lambda: client.info("replication")["master_link_status"] == "up")
+
+
+def expect_read_only(server: Process) -> None:
+    with pytest.raises(Refused, match="READONLY"):
+        server.connect()("INCR", "n")
+
+
+def test_a_switchover_is_tried_cancelled_finished_and_repeated(server: Servers) -> None:
+    old, new = (server(serve_replicas="on").launch() for _ in range(2))
+    old.connect()("INCR", "n")
+    link = Balancer([old.port])
+    attach(new, link.port)
+    switchover = ("switchover", old.port, new.port)
+    old.client()("CONFIG", "SET", "maxmemory", "1gb")
+    status, text = tool(old, *switchover, "--dry-run")
+    assert status == 0 and "maxmemory" in text
+
+    # An earlier run has got as far as the fence, and the standby lacks the last write.
+    link.route([])
+    old.client()("INCR", "n")
+    name = new.client()("FERRICSTORE.FOLLOW", "SWITCH", "STATUS")[1]
+    old.client()("FERRICSTORE.FOLLOW", "SWITCH", "FENCE", name, HOST, new.port)
+    status, text = tool(old, *switchover, "--timeout", 1)
+    assert status == 2 and "accepts writes again" in text
+    expect_read_only(new)
+    old.client()("INCR", "n")
+
+    link.route([old.port])
+    for count in (4, 5):
+        assert tool(old, *switchover)[0] == 0
+        assert new.client()("INCR", "n") == count
+        expect_read_only(old)
+    new.client()("INCR", "n")
+    new.stop()
+    assert old.client()("GET", "n") == "6"
+    assert old.client().info()["migration_full_syncs"] == "0"
+
+
+def test_a_cut_back_to_redis_outlasts_a_crash(server: Servers, redis: Callable[..., Process]) -> None:
+    store = server(serve_replicas="on").launch()
+    replica = redis().launch()
+    store.connect()("ACL", "SETUSER", "shop", "on")
+    attach(replica, store.port)
+    store.client()("INCR", "n")
+    status, text = tool(store, "switchover", store.port, replica.port)
+    assert status == 0 and "differ from the source's: shop\n" in text
+    assert replica.client()("INCR", "n") == 2
+    wait_until("it has gone", lambda: store.client().info()["absent_replicas"])
+    assert f"stopped or gone: {HOST}:{replica.port}" in tool(store, "doctor")[1]
+    store.kill()
+    expect_read_only(store.launch())
+    assert tool(store, "switchover", store.port, replica.port)[0] == 0
+
+
+def test_an_incomplete_copy_is_incomplete_to_every_tool(server: Servers, tmp_path: Path) -> None:
+    store = server(health_port=free_port()).launch()
+    client = store.connect()
+    client("SET", "own", 1)
+    with socket.create_server((HOST, 0)) as listener:
+        listener.settimeout(TIMEOUT_S)
+        client("REPLICAOF", *listener.getsockname())
+        with listener.accept()[0] as source:
+            # The replies of a handshake, and a snapshot of strings that has no end.
+            source.sendall(b"$17\r\ncluster_enabled:0\r\n" + b"+OK\r\n" * 3)
+            source.sendall(b"+FULLRESYNC %s 0\r\n$999999\r\nREDIS0010" % (b"a" * 40))
+            source.sendall(b"".join(b"\0\5%05d\1v" % n for n in range(30_000)))
+            wait_until("it has begun", lambda: client.info()["migration_partial"] == "1")
+
+    def expect_incomplete(*words: object) -> None:
+        status, text = tool(store, *words)
+        assert status != 0 and "incomplete" in text
+
+    expect_incomplete("health")
+    expect_incomplete("doctor")
+    expect_incomplete("verify", "--allow-same", store.port, store.port)
+    store.stop()
+    expect_incomplete("check", store.directory)
+    expect_incomplete("salvage", store.directory, tmp_path / "salvaged")
+    client = store.launch().connect()
+    client("FERRICSTORE.FOLLOW", "ROLLBACK")
+    assert client("KEYS", "*") == ["own"]
+    assert tool(store, "health")[0] == 0
