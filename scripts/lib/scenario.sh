@@ -3,6 +3,7 @@
 source "$ROOT/scripts/lib/python.sh"
 
 # run_scenario NAME [option]...: runs a program of test/migration that needs a release and BullMQ.
+# With OWN_NETWORK, it runs in a new network namespace.
 run_scenario() {
   local scratch
   build_quickly
@@ -10,7 +11,8 @@ run_scenario() {
   INSTALL_ONLY=1 bench/servers/workloads/node/run -
   mkdir -p target/harness
   scratch="$(mktemp -d "$ROOT/target/harness/$1.XXXXXX")"
-  python3 -B "test/migration/$1.py" --server "${HARNESS_SERVER:-$RELEASE/bin/ferricstore}" \
+  ${OWN_NETWORK:+unshare --net} python3 -B "test/migration/$1.py" \
+    --server "${HARNESS_SERVER:-$RELEASE/bin/ferricstore}" \
     --directory "$scratch" "${@:2}" || fail "logs are in $scratch"
   rm -rf "$scratch"
 }

@@ -4,6 +4,8 @@
 const PAUSE_MS = 20;
 const connection = { host: "127.0.0.1", port: Number(process.env.SERVER_PORT) };
 if (process.env.RECONNECT_MS) connection.retryStrategy = () => Number(process.env.RECONNECT_MS);
+// After a switchover, the old source refuses writes. 2 reconnects, and sends the command again.
+connection.reconnectOnError = (error) => (error.message.includes("READONLY") ? 2 : false);
 const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
 let stopping = false;

@@ -7,10 +7,11 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 
-from support import HOST, free_port
+from support import HOST, Client, free_port
 
 READ_BYTES = 64 << 10
 MAX_QUEUED_READS = 256
+CHECK_INTERVAL_S = 0.05
 
 
 def spawn(work: Callable[..., None], *arguments: object) -> threading.Thread:
@@ -37,6 +38,20 @@ class Balancer:
         for end in list(self.sockets):
             with suppress(OSError):
                 end.shutdown(socket.SHUT_RDWR)
+
+    def follow_master(self, ports: list[int]) -> None:
+        """From now on, sends new connections to the server that reports the role `master`."""
+
+        def check(port: int) -> None:
+            with suppress(OSError):
+                client = Client(port)
+                while True:
+                    if client("ROLE")[0] == "master":
+                        self.targets = [port]
+                    time.sleep(CHECK_INTERVAL_S)
+
+        for port in ports:
+            spawn(check, port)
 
     def accept(self, listener: socket.socket) -> None:
         while True:

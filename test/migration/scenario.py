@@ -1,4 +1,4 @@
-"""What the scenarios of `scripts/check trial` and `scripts/check standby` share."""
+"""What the scenarios of `scripts/check trial`, `standby` and `switchover` share."""
 
 import os
 import subprocess
@@ -33,6 +33,24 @@ def stop_bullmq(client: Process) -> str:
     subprocess.run(["grep", "-Ev", "^(begun|pause)", client.log], check=True)
     assert client.process.returncode == 0, client.log
     return Path(client.log).read_text()
+
+
+def longest_pause(report: str, begin: float, end: float) -> float:
+    """The longest time without a reply that overlaps this period, as BullMQ saw it."""
+    lines = [line.split() for line in report.splitlines() if line.startswith("pause ")]
+    pauses = [(float(since), float(until)) for _, since, until in lines]
+    return max(until - since for since, until in pauses if since < end and until > begin)
+
+
+def expect_smooth_moves(bullmq: Process, periods: dict[str, tuple[float, float]], max_pause_s: float) -> None:
+    """Stops BullMQ, and checks its jobs and its pause in each period."""
+    report = stop_bullmq(bullmq)
+    assert " 0 more added without a reply" in report, "a job was added twice"
+    assert " 0 jobs were lost by the worker" in report, "a job was run twice"
+    for step, period in periods.items():
+        pause_s = longest_pause(report, *period)
+        print(f"  {step} paused the writers for {pause_s:.3f} s", flush=True)
+        assert pause_s <= max_pause_s
 
 
 def await_jobs(server: Process, count: int) -> None:

@@ -5,7 +5,7 @@ import time
 from contextlib import ExitStack
 
 from balancer import Balancer
-from scenario import await_jobs, follow, launch, start_bullmq, stop_bullmq, verify
+from scenario import await_jobs, expect_smooth_moves, follow, launch, start_bullmq, tool, verify
 from servers import Node, Source, cut_over
 from support import HOST, TIMEOUT_S, Client, wait_until
 
@@ -23,13 +23,6 @@ def move_clients(address: Balancer, old: Client, port: int) -> None:
     address.targets = [port]
     old("CLIENT", "KILL", "TYPE", "normal")
     old("CLIENT", "KILL", "TYPE", "pubsub")
-
-
-def longest_pause(report: str, begin: float, end: float) -> float:
-    """The longest time without a reply that overlaps this period, as BullMQ saw it."""
-    lines = [line.split() for line in report.splitlines() if line.startswith("pause ")]
-    pauses = [(float(since), float(until)) for _, since, until in lines]
-    return max(until - since for since, until in pauses if since < end and until > begin)
 
 
 def run(cleanup: ExitStack, options: argparse.Namespace, program: str, directory: str) -> None:
@@ -62,20 +55,13 @@ def run(cleanup: ExitStack, options: argparse.Namespace, program: str, directory
     await_jobs(redis, options.jobs)
 
     began = time.time()
-    pause_until_replicated(new)
-    old("REPLICAOF", "NO", "ONE")
+    tool(options.server, "switchover", node.port, redis.port)
     move_clients(address, new, redis.port)
     periods["cutting back"] = (began, time.time())
     node.stop()
     await_jobs(redis, options.jobs)
 
-    report = stop_bullmq(bullmq)
-    assert " 0 more added without a reply" in report, "a job was added twice"
-    assert " 0 jobs were lost by the worker" in report, "a job was run twice"
-    for step, period in periods.items():
-        pause_s = longest_pause(report, *period)
-        print(f"  {step} paused the writers for {pause_s:.3f} s", flush=True)
-        assert pause_s <= options.max_pause
+    expect_smooth_moves(bullmq, periods, options.max_pause)
 
 
 def main() -> None:

@@ -9,6 +9,7 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
+from migration import distance
 from migration.servers import certificate
 from replicas.replica import Replica, count
 from replicas.standby import Standby, change_documents_and_sketches
@@ -26,12 +27,23 @@ from support import (
 # With these, a few elements make an object, and a few more make pages.
 TINY = ["stream-node-max-entries", 3, "max-whole-elements", 20, "set-max-intset-entries", 4]
 PAGE_SIZES = [64, 0, 1024]
+READS = ["PFCOUNT key", "BITCOUNT key", "HRANDFIELD key", "HTTL key FIELDS 1 a", "SRANDMEMBER key"]
+READS += ["SORT_RO key ALPHA", "XINFO STREAM key FULL", "TDIGEST.QUANTILE key 0.5", "TOUCH key"]
 LIBRARY = "#!lua name={}\nredis.register_function('{}', function() return {} end)"
 
 
 def expect(what: str, actual: object, expected: object) -> None:
     if actual != expected:
         raise SystemExit(f"{what}: expected {expected!r}, got {actual!r}")
+
+
+def read_everything(replica: Process) -> None:
+    """Reads that may cache or tidy something. Each fails on most keys, for their types."""
+    client = replica.client()
+    for db in range(16):
+        for key in client.pipeline([("SELECT", db), ("KEYS", "*")])[1]:
+            name = key.encode("latin-1")
+            client.exchange([[name if it == "key" else it for it in read.split()] for read in READS])
 
 
 class Run:
@@ -43,14 +55,17 @@ class Run:
         self.nodes: list[Server] = []
         self.replicas: list[Replica] = []
         self.target = "redis7"
+        self.source_host = distance.FAR if options.distant else HOST
 
     def node(self, **settings: object) -> Server:
         own = {"max_memory": "256mb", "serve_replicas": "on", "election_ms": 3000}
+        own.update(distance.SETTINGS if self.options.distant else {})
         path = f"{self.directory}/node{len(self.nodes)}"
         self.nodes.append(Server(self.options.server, path, **own, **settings))
         return self.nodes[-1]
 
     def replica(self, program: str, source: Server, *options: object) -> Replica:
+        options = ("--replicaof", self.source_host, source.port, *options)
         replica = Replica(tempfile.mkdtemp(dir=self.directory), program, source, *options)
         self.replicas.append(replica.launch())
         return replica
@@ -62,6 +77,7 @@ class Run:
         self.seed += 1
         client = self.nodes[0].connect()
         client("CONFIG", "SET", *TINY, "page-size", PAGE_SIZES[self.seed // 4 % len(PAGE_SIZES)])
+        client("PFADD", "visitors", *range(self.seed * 3000, self.seed * 3000 + 3000))
         # The function moves from one library to the other.
         text = LIBRARY.format(f"library{self.seed % 2}", "seed", self.seed)
         client.pipeline([("FUNCTION", "FLUSH"), ("FUNCTION", "LOAD", text)])
@@ -88,6 +104,10 @@ class Run:
                 raise SystemExit(f"{replica.command[0]} differs at seed {self.seed}:\n{report}")
             # A replica hides expired keys, but counts them.
             wait_until("expired keys are deleted", lambda it=replica: sizes(it) == sizes(it.source))
+            read_everything(replica)
+            # A union ignores the cached count, and leaves the source's invalid.
+            visitors = replica.source.client()("PFCOUNT", "visitors", "visitors")
+            expect("the count of visitors", replica.client()("PFCOUNT", "visitors"), visitors)
 
     def rounds(self, *faults: Callable[[], None]) -> None:
         """Every other round has a fault. Only a kill may lead to a new snapshot."""
@@ -166,7 +186,7 @@ class Run:
         client("ACL", "SAVE")
         self.write()
         login = ["--masteruser", "copier", "--masterauth", "word"]
-        tls = ["--tls-replication", "yes", "--replicaof", HOST, port, "--tls-ca-cert-file", cert]
+        tls = ["--tls-replication", "yes", "--replicaof", self.source_host, port, "--tls-ca-cert-file", cert]
         tls += ["--tls-cert-file", cert, "--tls-key-file", key]
         for program, options in zip(self.programs, [tls, login, []]):
             self.replica(program, node, *options)
@@ -299,7 +319,7 @@ class Run:
         self.nodes.remove(second)
         self.target = "redis8"
         write_other_types()
-        standby = Standby(tempfile.mkdtemp(dir=self.directory), first)
+        standby = Standby(tempfile.mkdtemp(dir=self.directory), first, self.source_host)
         self.replicas.append(standby)
         faults = [write_other_types, self.kill_source, self.compact_behind_replicas]
         self.rounds(*faults, self.kill_replica, write_other_types, cut_link, self.evict)
@@ -338,10 +358,13 @@ def main() -> None:
         parser.add_argument(name, required=True)
     parser.add_argument("--scenarios", default=",".join(scenarios))
     parser.add_argument("--rounds", type=int, default=60)
+    parser.add_argument("--distant", action="store_true")
     parser.add_argument("--seed", type=int)
     options = parser.parse_args()
     options.seed = seed() if options.seed is None else options.seed
     expect("unknown scenarios", set(options.scenarios.split(",")) - set(scenarios), set())
+    if options.distant:
+        distance.open_link()
     os.makedirs("target/harness", exist_ok=True)
     for name in options.scenarios.split(","):
         directory = os.path.abspath(tempfile.mkdtemp(prefix="replicas.", dir="target/harness"))

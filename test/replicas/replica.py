@@ -1,5 +1,7 @@
 """A Redis or Valkey server that follows FerricStore."""
 
+from pathlib import Path
+
 from migration.servers import Source
 from support import HOST, Server, wait_until
 
@@ -7,15 +9,18 @@ from support import HOST, Server, wait_until
 class Replica(Source):
     def __init__(self, directory: str, program: str, source: Server, *options: object) -> None:
         strict = ["--propagation-error-behavior", "panic", "--enable-debug-command", "yes"]
+        # As behind one NAT, only the announced name tells the replicas apart.
+        self.name = Path(directory).name
+        strict += ["--replica-announce-ip", self.name, "--replica-announce-port", "6379"]
         super().__init__(directory, program, ["--replicaof", HOST, source.port, *strict, *options])
-        self.source, self.announced_port = source, self.port
+        self.source = source
 
     def status(self) -> dict[str, str]:
         """Its line in the source's INFO."""
         if self.process.poll() is not None:
             raise SystemExit(f"the replica has exited; see {self.log}")
         lines = self.source.client().info("replication").values()
-        own = [it for it in lines if it.startswith(f"addr={HOST}:{self.announced_port},")]
+        own = [it for it in lines if it.startswith(f"addr={self.name}:6379,")]
         return dict(field.split("=") for line in own for field in line.split(","))
 
     def catch_up(self) -> None:

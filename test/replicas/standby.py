@@ -3,14 +3,14 @@
 import random
 
 from migration.servers import Node
-from support import HOST, Server, wait_until
+from support import Server, wait_until
 
 
 class Standby(Node):
-    def __init__(self, directory: str, source: Server) -> None:
+    def __init__(self, directory: str, source: Server, host: str) -> None:
         super().__init__(directory, source.program, "256mb")
         self.source = source
-        self.launch().connect()("REPLICAOF", HOST, source.port)
+        self.launch().connect()("REPLICAOF", host, source.port)
 
     def catch_up(self) -> None:
         text = random.randbytes(8).hex()
