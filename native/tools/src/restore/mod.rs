@@ -48,8 +48,8 @@ it restores the latest state of the archive's owner. A server may be archiving m
                      Only a restore to DIR shows that a whole group is missing
     --progress       show progress on the standard error even if it is not a terminal
 
-Exit status: 0 = done, 1 = --verify has found damage or DIR lacks groups,
-2 = nothing was restored or checked.
+Exit status: 0 = done, 1 = --verify has found damage or an incomplete full sync, or DIR lacks
+groups, 2 = nothing was restored or checked.
 ";
 
 /// The memory budget for opening the restored store. Its index may exceed that.
@@ -261,7 +261,8 @@ fn execute_one(
     settings.progress = Box::new(|progress| display.show(progress));
     let mut report = tools::check(dir, &mut settings)?;
     crate::companions::verify(&mut report);
-    let status = if report.is_intact() { EXIT_OK } else { EXIT_PROBLEM };
+    let is_whole = report.is_intact() && crate::completeness::check(dir, &mut report.notes);
+    let status = if is_whole { EXIT_OK } else { EXIT_PROBLEM };
     Ok((print(&text_report::check(&report), status), Some(summary)))
 }
 

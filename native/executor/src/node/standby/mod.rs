@@ -3,6 +3,7 @@
 //! ```text
 //!  REPLCONF ferricstore-standby NAME   ─►  a Greeting
 //!  REPLCONF ferricstore-receipt TEXT   ─►  OK; only if the Greeting `is_extended`
+//!           [capa eof]                     from an empty standby, which needs no length
 //!  PSYNC ? -1                          ─►  a snapshot, then the stream
 //!  PSYNC CURSOR OFFSET                 ─►  the stream, or NOCURSOR; never a snapshot
 //! ```

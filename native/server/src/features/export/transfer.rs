@@ -129,7 +129,8 @@ fn write(
         Destination::Replica(plan) => {
             source.check_for_replica(&plan)?;
             let position = source.store.engine().feed_position(0, true).map_err(Error::failed)?;
-            shared.push(Event::Start { position, length: length_of(source, request)? });
+            let length = if plan.is_empty { 0 } else { length_of(source, request)? };
+            shared.push(Event::Start { position, length });
         }
         Destination::Client => {}
     }

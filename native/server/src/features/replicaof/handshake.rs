@@ -90,9 +90,12 @@ fn with_ferricstore(
     let cursor = admit(applier, &greeting)?;
     applier.become_standby();
     let next = cursor.as_ref().map_or("-1".into(), |_| (position.offset + 1).to_string());
+    // Only an empty store gets a copy without asking. If that fails, the source checks its data
+    // before the next attempt, and so can say why.
+    let is_empty = position.data == Data::Own && !position.may_copy && position.full_syncs == 0;
     if cursor.is_none() {
         position.marked.current_at_ms = wall_clock_us() / 1000;
-        if position.error.is_empty() {
+        if position.error.is_empty() && !is_empty {
             log::info!("migration: connected; the source reads all data before it sends a copy");
         }
     }
@@ -102,8 +105,11 @@ fn with_ferricstore(
         let is_waived = position.is_ahead && position.may_copy_any()
             || position.replication_id != greeting.history;
         let receipt = if is_waived { "" } else { &position.marked.receipt };
-        let answer = ask(&[b"REPLCONF", RECEIPT_OPTION.as_bytes(), receipt.as_bytes()])?;
-        answer.map_err(|why| refusal("REPLCONF", Some(&why)))?;
+        let mut args = vec![b"REPLCONF", RECEIPT_OPTION.as_bytes(), receipt.as_bytes()];
+        if is_empty {
+            args.extend([&b"capa"[..], b"eof"]);
+        }
+        ask(&args)?.map_err(|why| refusal("REPLCONF", Some(&why)))?;
     }
     let answer = ask(&[b"PSYNC", cursor.as_deref().unwrap_or("?").as_bytes(), next.as_bytes()])?;
     let answer = answer.map_err(|why| match why.strip_prefix("NOCURSOR ") {

@@ -94,7 +94,7 @@ pub(super) fn load(
     }
 
     let mut position = Position { sync_total_bytes: len, skipped: 0, ..applier.position().clone() };
-    let overwrites = matches!(old.data, Data::Copy | Data::Mixed);
+    let overwrites = matches!(old.data, Data::Copy | Data::Mixed) && !old.may_discard;
     position.data = if overwrites { Data::Mixed } else { Data::Partial };
     position.is_standby = is_standby;
     position.may_copy = false;
@@ -109,6 +109,10 @@ pub(super) fn load(
             (sync.replication_id.clone(), Consent::Similar);
     }
     let mut loader = Loader::begin(applier, position)?;
+    if old.may_discard {
+        // The disk may have no space for any key until the old ones are gone.
+        loader.flush()?;
+    }
     let mut reader = Reader::new(&mut *input)?;
     loader.read(&mut reader)?;
     loader.position.sync_bytes = reader.position();

@@ -90,6 +90,7 @@ pub(crate) fn plan(server: &Server, session: &Session) -> Plan {
             databases,
             is_redis: false,
             is_extended: introduction.receipt.is_some(),
+            is_empty: session.exporting.reads_eof_mark,
             is_partial,
         };
     }
@@ -100,6 +101,7 @@ pub(crate) fn plan(server: &Server, session: &Session) -> Plan {
         databases: tunables.replica_databases.get().try_into().unwrap_or(u16::MAX),
         is_redis: !introduction.is_valkey && flavor != Flavor::Valkey,
         is_extended: false,
+        is_empty: false,
         is_partial,
     }
 }

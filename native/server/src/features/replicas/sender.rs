@@ -104,10 +104,15 @@ fn send_snapshot(pipe: &Pipe, snapshot: Transfer) -> Result<Position, End> {
             return Err(end);
         }
     };
-    log::info!("sending a snapshot of {length} bytes to the replica {}", link.plan.address);
+    // A standby finds the end by decoding, so the mark need not be secret.
+    let (head, mark, size) = match length {
+        0 => (format!("EOF:{}", link.id), link.id.as_str(), String::new()),
+        _ => (length.to_string(), "", format!(" of {length} bytes")),
+    };
+    log::info!("sending a snapshot{size} to the replica {}", link.plan.address);
     node.replicas.clear_stop(&link.plan);
     node.replicas.full_syncs.fetch_add(1, Relaxed);
-    pipe.send(Part::Preamble, format!("+FULLRESYNC {} 0\r\n${length}\r\n", link.id).as_bytes())?;
+    pipe.send(Part::Preamble, format!("+FULLRESYNC {} 0\r\n${head}\r\n", link.id).as_bytes())?;
     let mut sent = 0;
     loop {
         match next_event(pipe, &snapshot, b"")? {
@@ -120,6 +125,7 @@ fn send_snapshot(pipe: &Pipe, snapshot: Transfer) -> Result<Position, End> {
                 pipe.send(Part::Preamble, &chunk)?;
             }
             Event::End(Ok(_)) => {
+                pipe.send(Part::Preamble, mark.as_bytes())?;
                 link.set_thread_bytes(0);
                 return Ok(position);
             }

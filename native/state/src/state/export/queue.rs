@@ -25,7 +25,7 @@ pub const POLL_MS: u64 = 2;
 /// The next item for the client.
 pub enum Event {
     Length(u64),
-    /// For a replica: where in the log the file ends, and its length.
+    /// For a replica: where in the log the file ends, and its length, or 0 if that is unknown.
     Start {
         position: Position,
         length: u64,

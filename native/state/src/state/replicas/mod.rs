@@ -51,6 +51,8 @@ pub struct Plan {
     pub standby: Option<String>,
     /// It is a standby that knows the messages that release 0.4.0 lacks.
     pub is_extended: bool,
+    /// It has nothing to lose, so its snapshot is neither checked nor measured before it is sent.
+    pub is_empty: bool,
 }
 
 impl Plan {

@@ -304,6 +304,28 @@ fn a_large_value_under_writes_is_sent_once_and_then_by_its_changes() {
 }
 
 #[test]
+fn sparse_bitmaps_keep_their_size() {
+    let mut pair = Pair::new();
+    for (name, bits) in [("one", 1), ("two", 2), ("many", 30)] {
+        (0..bits).for_each(|n| {
+            pair.stores[0].write(&format!("SETBIT {{a}}{name} {} 1", 80_000_000 - n * 99_999))
+        });
+    }
+    pair.restart(0);
+    pair.stores[0]
+        .write("SETBIT {a}new 80000000 1; SETBIT {a}grown 1 1; SETBIT {a}grown 80000000 1");
+    pair.begin(0);
+    pair.finish(0, |pair| pair.stores[0].write("SETBIT {a}two 90000000 1"));
+    assert_eq!(pair.stores[1].say("GETBIT {a}many 80000000"), "1");
+    let stored_bytes = pair.stores[1].server.engine().stats().data_bytes;
+    assert!(
+        pair.sent_bytes < 100_000 && stored_bytes < 300_000,
+        "{} {stored_bytes}",
+        pair.sent_bytes
+    );
+}
+
+#[test]
 fn a_value_that_has_changed_on_the_target_is_sent_again() {
     let mut pair = Pair::new();
     (0..400).for_each(|n| drop(pair.stores[0].ask(&format!("RPUSH {{a}} {n:0100}"))));

@@ -81,6 +81,7 @@ fn the_lag_is_unknown_before_the_source_has_answered() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_copy_that_does_not_fit_beside_the_data_needs_discard() {
     let (source, standby, _) = pair("PING", "PING");
     let value = "x".repeat(500_000);

@@ -137,3 +137,23 @@ fn a_clock_that_is_set_back_does_not_hide_the_lag() {
     drop(view);
     assert!(rig.until(|_| true).lag_ms > HOUR_MS);
 }
+
+#[test]
+fn a_standby_with_the_records_of_release_0_4_continues_at_its_cursor() {
+    let (rig, source) = standby();
+    source.socket.shutdown(std::net::Shutdown::Write).expect("it is open");
+    // The unanswered handshake keeps the migration's thread from writing.
+    let _next = rig.connected();
+    let timeline = rig.server.engine().timeline().0;
+    let fields = format!(
+        "7 {timeline} 90 0 0 9 9 1 1 1 0 0 copy similar streaming 0 {ID}   true false old 5 0 "
+    );
+    let record = encode(&fields.split(' ').collect::<Vec<_>>());
+    let written = rig.server.with_access(|access| {
+        let key = access.reserved_key(crate::state::replicaof::records::POSITION_KEY);
+        Ok(access.acquire(&key)?.put(&key, ferric_values::string::meta(0), &record)?)
+    });
+    assert_eq!(written, Ok(()));
+    commit(&rig);
+    assert_eq!(greet(&rig.restarted(), |_| ()).1.as_deref(), Some("PSYNC old 91"));
+}

@@ -112,3 +112,43 @@ fn reading_a_standby_writes_nothing_and_a_count_keeps_growing() {
     pass(&source, &standby, &format!("PFADD p{}", numbers(6000)));
     assert_eq!(standby.run("PFCOUNT p"), source.run("PFCOUNT p"));
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_standby_follows_again_after_an_outage_of_its_sources_cloud_tier() {
+    use ferric_engine::{CloudOptions, CloudTier};
+
+    const SEGMENT_BYTES: u64 = 64 << 10;
+    let disk = SimIo::new();
+    let bucket = Arc::new(ferric_bucket::SimulatedBucket::new(1));
+    let cloud = CloudOptions::new(bucket.clone(), Arc::new(disk.clone()), "store");
+    let timeout = std::time::Duration::from_millis(200);
+    let mut options = Options::new("store", Arc::new(disk.clone()));
+    options.segment_size = SEGMENT_BYTES;
+    options.cloud =
+        Some(CloudTier::new(CloudOptions { local_limit: 16 * SEGMENT_BYTES, timeout, ..cloud }));
+    let source = Rig::open_with(options, disk, TcpListener::bind("127.0.0.1:0").expect("a port"));
+    let standby = Rig::new();
+    Address::of(&standby, &source);
+    standby.follow("REPLICAOF", "");
+    pass(&source, &standby, "PING");
+    pass(&source, &standby, &format!("RPUSH l pivot{}", numbers(200)));
+    let mut random = fastrand::Rng::with_seed(1);
+    let mut keys = 0;
+    let stats = || source.server.engine().stats().cloud.expect("a tier");
+    wait_for("the list's record is in the bucket", || {
+        keys += 1;
+        let value = String::from_iter((0..30_000).map(|_| random.alphanumeric()));
+        pass(&source, &standby, &format!("SET k{keys} {value}; LLEN l"));
+        (stats().remote_bytes > 32 * SEGMENT_BYTES).then_some(())
+    });
+    bucket.set_outage(true);
+    succeed(&source, "LINSERT l BEFORE pivot urgent");
+    // Once for the list's earlier state, once for its new one, and once again.
+    let before = stats().failed_reads;
+    wait_until!(stats().failed_reads >= before + 3);
+    assert_ne!(standby.run("LINDEX l 0"), source.run("LINDEX l 0"));
+    bucket.set_outage(false);
+    pass(&source, &standby, "PING");
+    assert_eq!(standby.run("LINDEX l 0"), "$6\r\nurgent\r\n");
+}
