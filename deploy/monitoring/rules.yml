@@ -103,7 +103,7 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: A standby or a live migration has stopped, or is over a minute behind.
+          summary: A standby or a live migration has stopped, is incomplete, or is over a minute behind.
           description: >-
             `migration_state` and `migration_error` in INFO say why. Restore the link before the
             source's log exceeds FERRICSTORE_FEED_RETENTION, or a standby needs a full copy.
@@ -113,7 +113,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: A standby's users or clock differ from its source's, or its log is not kept.
+          summary: A standby would differ from its source after a promotion, or its log is not kept.
           description: Correct what `migration_warning` in INFO names.
 
       - alert: FerricStoreArchiveBehind
@@ -379,6 +379,16 @@ groups:
           description: >-
             INFO replication on this node has the reason, such as a key that the replica cannot
             hold. The replica starts again by itself once that is removed.
+
+      - alert: FerricStoreReplicaAbsent
+        expr: ferricstore_replicas_absent > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: A standby or a replica of this server has stopped or gone.
+          description: >-
+            `absent_replicas` in INFO names it. If it is gone for good, forget a standby with
+            FERRICSTORE.CONSUMER DEL, and a replica with CONFIG SET serve-replicas yes.
 
       - alert: FerricStoreReplicaDropped
         expr: increase(ferricstore_replicas_dropped_total[1h]) > 2

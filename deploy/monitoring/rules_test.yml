@@ -131,17 +131,20 @@ tests:
           - { labels: '{alertname="FerricStoreMoveStuck", instance="stuck"}', value: 1 }
           - { labels: '{alertname="FerricStoreTrimStalled", instance="stalled"}', value: 1 }
 
-  - name: a standby that is behind or has a warning is reported
+  - name: a standby that is behind, absent or has a warning is reported
     interval: 1m
     input_series:
       - { series: 'ferricstore_migration_lag_seconds{instance="good"}', values: 1x20 }
       - { series: 'ferricstore_migration_lag_seconds{instance="cut"}', values: 0+60x20 }
       - { series: 'ferricstore_migration_warning{instance="good"}', values: 0x20 }
       - { series: 'ferricstore_migration_warning{instance="clock"}', values: 1x20 }
+      - { series: 'ferricstore_replicas_absent{instance="good"}', values: 0x18 1 1 }
+      - { series: 'ferricstore_replicas_absent{instance="source"}', values: 1x20 }
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples:
+          - { labels: '{alertname="FerricStoreReplicaAbsent", instance="source"}', value: 1 }
           - { labels: '{alertname="FerricStoreStandbyBehind", instance="cut"}', value: 1 }
           - { labels: '{alertname="FerricStoreStandbyWarning", instance="clock"}', value: 1 }
 
