@@ -17,7 +17,7 @@ mod tests;
 pub(crate) mod transfer;
 mod walk;
 
-use std::io::Write;
+use std::io::{PipeWriter, Write};
 
 use ferric_engine::{OpenError, Options, ReadOnlyStore};
 
@@ -79,18 +79,23 @@ pub fn is_incomplete_copy(options: Options) -> Result<bool, Error> {
     Ok(open_directory(options)?.position()?.data.is_partial())
 }
 
+type WriteSnapshot = Box<dyn FnOnce(PipeWriter) -> Result<(), String> + Send>;
+
 /// Opens a copy of a store. Returns its position, and a function that writes the snapshot that a
 /// standby would get of it.
 pub(crate) fn open_for_standby(
     options: &Options,
     databases: u16,
-) -> Result<(Position, impl FnOnce(std::io::PipeWriter) -> Result<(), String> + use<>), String> {
+) -> Result<(Position, WriteSnapshot), String> {
     let source = open(options, databases).map_err(|error| error.to_string())?;
     let source = Source { is_for_standby: true, is_extended: true, now_ms: 0, ..source };
     let position = source.position().map_err(|error| error.to_string())?;
-    Ok((position, move |sink| {
-        source.write(Request::SNAPSHOT, Box::new(sink)).map(drop).map_err(|it| it.to_string())
-    }))
+    Ok((
+        position,
+        Box::new(move |sink| {
+            source.write(Request::SNAPSHOT, Box::new(sink)).map(drop).map_err(|it| it.to_string())
+        }),
+    ))
 }
 
 fn open_directory(mut options: Options) -> Result<Source, Error> {

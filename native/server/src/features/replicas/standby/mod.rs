@@ -23,8 +23,9 @@ pub(super) use marks::Marker;
 
 const MAX_NAME_BYTES: usize = 64;
 
-const NO_LOG: &str = "the source no longer has the log that this standby needs";
-const TOO_FAR: &str = "the standby is further behind than the source's serve-replicas-max-lag";
+const NO_LOG: &str = "NOCURSOR the source no longer has the log that this standby needs";
+const TOO_FAR: &str =
+    "NOCURSOR the standby is further behind than the source's serve-replicas-max-lag";
 
 /// The history that a standby has to match. A move of slots changes it too.
 pub(crate) fn history_name(server: &Server, history: &History) -> String {
@@ -67,11 +68,11 @@ pub(crate) fn position_of(
 
 /// The error for a standby that seems to be behind. Its remedy is a full copy, so it must not be
 /// taken for one that is ahead.
-fn no_cursor(cause: &str, is_confirmed: Option<bool>) -> String {
+fn no_cursor(error: &str, is_confirmed: Option<bool>) -> String {
     match is_confirmed {
-        Some(true) => format!("NOCURSOR {cause}"),
+        Some(true) => error.into(),
         Some(false) => format!("NOCURSOR {LACKS_WRITES}"),
-        None => format!("NOCURSOR {cause}, and may lack writes if it has been rolled back"),
+        None => format!("{error}, but a source that was rolled back may lack its writes"),
     }
 }
 

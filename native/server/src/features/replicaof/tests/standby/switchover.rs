@@ -92,3 +92,20 @@ fn a_fenced_store_does_not_follow_a_standby_that_was_promoted_without_its_last_w
     source.until(|it| it.error.contains("has not taken over"));
     assert_eq!(source.run(&format!("{FORCE}, INCR last")), ":2\r\n");
 }
+
+#[test]
+fn no_write_that_races_with_the_fence_is_lost() {
+    let (source, standby, _) = pair("PING", "CONFIG SET serve-replicas yes");
+    // A rig splits commands at spaces, so comments separate the words.
+    let script = "EVAL for--[[]]i=1,30000--[[]]do--[[]]end--[[]]return(redis.call('INCR','n')) 0";
+    thread::scope(|scope| {
+        for write in ["INCR n", script] {
+            let source = &source;
+            let repeat = move || wait_until!(source.run(write).starts_with("-READONLY"));
+            thread::Builder::named("writer").spawn_scoped(scope, repeat).expect("a thread");
+        }
+        wait_until!(standby.run("EXISTS n") == ":1\r\n");
+        switch(&source, &standby, 3);
+    });
+    assert_eq!(standby.run("GET n"), source.run("GET n"));
+}

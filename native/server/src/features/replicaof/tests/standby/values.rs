@@ -106,6 +106,7 @@ fn reading_a_standby_writes_nothing_and_a_count_keeps_growing() {
         "PFCOUNT p; EVAL return(redis.call('PFCOUNT','p')) 0; TDIGEST.QUANTILE t 0.5",
     );
     succeed(&standby, "TDIGEST.CDF t 1; TDIGEST.INFO t; HGETALL h; XREAD STREAMS x 0; TOUCH p");
+    assert_eq!(standby.run("DEBUG POPULATE 1"), READ_ONLY);
     assert_eq!(standby.server.engine().written(), written);
     address.lead_to(&source);
     standby.run(RESUME);
