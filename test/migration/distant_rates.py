@@ -68,7 +68,10 @@ def main() -> None:
     flags = ["--bind", HOST, NEAR, "--protected-mode", "no"]
     flags += ["--client-output-buffer-limit", "replica 0 0 0"]
     pairs: list[list[Process]] = [
-        [Server(options.server, it, None, serve_replicas="on", **distance.SETTINGS) for it in paths[:2]],
+        [
+            Server(options.server, it, None, serve_replicas="on", **distance.SETTINGS)
+            for it in paths[:2]
+        ],
         [Source(it, options.redis, flags) for it in paths[2:]],
     ]
     rates = []

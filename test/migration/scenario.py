@@ -42,7 +42,9 @@ def longest_pause(report: str, begin: float, end: float) -> float:
     return max(until - since for since, until in pauses if since < end and until > begin)
 
 
-def expect_smooth_moves(bullmq: Process, periods: dict[str, tuple[float, float]], max_pause_s: float) -> None:
+def expect_smooth_moves(
+    bullmq: Process, periods: dict[str, tuple[float, float]], max_pause_s: float
+) -> None:
     """Stops BullMQ, and checks its jobs and its pause in each period."""
     report = stop_bullmq(bullmq)
     assert " 0 more added without a reply" in report, "a job was added twice"

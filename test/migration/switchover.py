@@ -16,7 +16,9 @@ def run(cleanup: ExitStack, options: argparse.Namespace) -> None:
     distance.open_link()
     settings = {"serve_replicas": "on", "election_ms": 3000, **distance.SETTINGS}
     size = options.nodes
-    nodes = [Node(options.directory, options.server, "256mb", n, **settings) for n in range(2 * size)]
+    nodes = [
+        Node(options.directory, options.server, "256mb", n, **settings) for n in range(2 * size)
+    ]
     if size > 1:
         form_cluster(nodes[:size])
         form_cluster(nodes[size:])

@@ -5,7 +5,15 @@ import time
 from contextlib import ExitStack
 
 from balancer import Balancer
-from scenario import await_jobs, expect_smooth_moves, follow, launch, start_bullmq, tool, verify
+from scenario import (
+    await_jobs,
+    expect_smooth_moves,
+    follow,
+    launch,
+    start_bullmq,
+    tool,
+    verify,
+)
 from servers import Node, Source, cut_over
 from support import HOST, TIMEOUT_S, Client, wait_until
 

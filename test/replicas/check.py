@@ -43,7 +43,9 @@ def read_everything(replica: Process) -> None:
     for db in range(16):
         for key in client.pipeline([("SELECT", db), ("KEYS", "*")])[1]:
             name = key.encode("latin-1")
-            client.exchange([[name if it == "key" else it for it in read.split()] for read in READS])
+            client.exchange(
+                [[name if it == "key" else it for it in read.split()] for read in READS]
+            )
 
 
 class Run:
@@ -186,7 +188,15 @@ class Run:
         client("ACL", "SAVE")
         self.write()
         login = ["--masteruser", "copier", "--masterauth", "word"]
-        tls = ["--tls-replication", "yes", "--replicaof", self.source_host, port, "--tls-ca-cert-file", cert]
+        tls = [
+            "--tls-replication",
+            "yes",
+            "--replicaof",
+            self.source_host,
+            port,
+            "--tls-ca-cert-file",
+            cert,
+        ]
         tls += ["--tls-cert-file", cert, "--tls-key-file", key]
         for program, options in zip(self.programs, [tls, login, []]):
             self.replica(program, node, *options)

@@ -14,7 +14,9 @@ Servers = Callable[..., Server]
 
 def tool(server: Server, *words: object) -> tuple[int, str]:
     command = [server.program, *map(str, words)]
-    ended = subprocess.run(command, env=server.env, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+    ended = subprocess.run(
+        command, env=server.env, capture_output=True, text=True, timeout=TIMEOUT_S, check=False
+    )
     print(ended.stdout, ended.stderr)
     return ended.returncode, ended.stdout + ended.stderr
 
@@ -61,7 +63,9 @@ def test_a_switchover_is_tried_cancelled_finished_and_repeated(server: Servers) 
     assert old.client().info()["migration_full_syncs"] == "0"
 
 
-def test_a_cut_back_to_redis_outlasts_a_crash(server: Servers, redis: Callable[..., Process]) -> None:
+def test_a_cut_back_to_redis_outlasts_a_crash(
+    server: Servers, redis: Callable[..., Process]
+) -> None:
     store = server(serve_replicas="on").launch()
     replica = redis().launch()
     store.connect()("ACL", "SETUSER", "shop", "on")
