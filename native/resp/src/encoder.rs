@@ -270,8 +270,23 @@ impl Encoder {
         match value {
             0 => self.buf.extend_from_slice(ZERO),
             1 => self.buf.extend_from_slice(ONE),
+            2..100_000 => self.short_integer(value as u32),
             _ => self.header(b':', value),
         }
+    }
+
+    /// Most counts and lengths fit into one word with their framing, which saves a call to copy.
+    #[inline]
+    fn short_integer(&mut self, mut value: u32) {
+        let mut line = u64::from(u16::from_le_bytes(*b"\r\n"));
+        let mut end = self.buf.len() + 3;
+        while value > 0 {
+            line = line << 8 | u64::from(u32::from(b'0') + value % 10);
+            value /= 10;
+            end += 1;
+        }
+        self.buf.extend_from_slice(&(line << 8 | u64::from(b':')).to_le_bytes());
+        self.buf.truncate(end);
     }
 
     /// A bulk string.

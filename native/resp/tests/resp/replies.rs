@@ -157,11 +157,14 @@ fn written(proto: Protocol, write: impl Fn(&mut Encoder)) -> String {
 #[test]
 fn each_type_has_its_form() {
     type Form = (&'static str, &'static str, fn(&mut Encoder));
-    let table: [Form; 21] = [
+    let table: [Form; 24] = [
         ("+OK\r\n", "+OK\r\n", Encoder::ok),
         ("+MY a  b\r\n", "+MY a  b\r\n", |out| out.simple("MY a\r\nb")),
         ("-MY a  b\r\n", "-MY a  b\r\n", |out| out.error("MY a\r\nb")),
         (":12345\r\n", ":12345\r\n", |out| out.integer(12345)),
+        (":10\r\n", ":10\r\n", |out| out.integer(10)),
+        (":99999\r\n", ":99999\r\n", |out| out.integer(99_999)),
+        (":100000\r\n", ":100000\r\n", |out| out.integer(100_000)),
         (":-9223372036854775808\r\n", ":-9223372036854775808\r\n", |out| out.integer(i64::MIN)),
         ("$11\r\nHello World\r\n", "$11\r\nHello World\r\n", |out| out.bulk_str("Hello World")),
         ("$-1\r\n", "_\r\n", Encoder::null),

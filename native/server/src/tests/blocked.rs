@@ -219,6 +219,8 @@ fn a_group_consumer_is_unblocked_when_its_stream_expires() {
     let mut waiting = Waiting::with(&fixture, OF_GROUP);
     fixture.run("PEXPIRE s 60000");
     assert!(waiting.is_woken(), "it has to set another alarm");
+    let (_, next, _) = execute(&fixture.server, &mut waiting.session, b"");
+    assert_eq!(next, Next::Again, "it first passes the key on to later waiters");
     let (out, next, _) = execute(&fixture.server, &mut waiting.session, b"");
     let Next::Control(Control::Block(Some(left))) = next else { panic!("{out} {next:?}") };
     assert!(left <= 60_001, "{left}");

@@ -97,6 +97,32 @@ fn what_a_script_is_renewing_is_never_seen_expired() {
 }
 
 #[test]
+fn a_read_waits_for_a_script_that_may_outlast_a_ttl() {
+    for (expiring, keys, reply) in
+        [("x", "x z a b c d", "new"), ("z", "z", "new"), ("y", "z", "old")]
+    {
+        simulate(&format!("MSET x 1 y 1 z old; PEXPIRE {expiring} 80"), |store| {
+            // The loop makes it a long command.
+            let source = "for i=1,2e7 do end redis.call('SET','z','new')".replace(' ', "\t");
+            let script = command(&format!("EVAL {source} {} {keys}", keys.split(' ').count()));
+            beside(store, &mut connect(store), &script, || {
+                assert_eq!(say(store, "GET z"), reply, "{expiring}");
+            });
+        });
+    }
+}
+
+#[test]
+fn a_new_password_does_not_restart_a_script() {
+    simulate("ACL SETUSER ann on nopass ~* +@all", |store| {
+        let mut client = connect(store);
+        finish(store, &mut client, &command("AUTH ann any"));
+        let change = || assert_eq!(say(store, "ACL SETUSER ann >secret +@all"), "OK");
+        assert_eq!(beside(store, &mut client, &script("INCR k", "k a b c d"), change), ":1\r\n");
+    });
+}
+
+#[test]
 fn a_running_script_has_no_effect_until_a_pause_is_over() {
     simulate("SET k 0", |store| {
         let mut client = connect(store);

@@ -404,7 +404,7 @@ impl<'e> Access<'e> {
 
     /// The lock that the last command left, if it is this shard's. Another one is released, since
     /// locks are taken in order.
-    #[inline]
+    #[inline(always)]
     fn take_kept(&mut self, shard: u16, scope: Scope<'_>) -> Option<LockedShards<'e>> {
         if matches!(self.kept, KeptLock::Nothing) {
             return None;

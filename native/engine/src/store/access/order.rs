@@ -320,6 +320,25 @@ impl<'e> Access<'e> {
         }
     }
 
+    /// Makes readers of these keys wait for the open transaction, if one of them has an expiry.
+    /// Otherwise a client could see that time pass, and then a value from before a slow transaction
+    /// for which it has not.
+    pub fn make_readers_wait(&mut self, keys: &[Key<'_>]) {
+        let views = self.core.keyspace.views();
+        let view_of = |key: &Key<'_>| &*views[usize::from(key.shard)];
+        let guard = &self.guard;
+        let has_expiry = |key: &Key<'_>| {
+            let space = view_of(key).space(key.space, guard);
+            space
+                .is_some_and(|it| it.index.find(key.hash, guard, |it| it.expiry_s() != 0).is_some())
+        };
+        if let Some(transaction) = &mut self.transaction
+            && keys.iter().any(has_expiry)
+        {
+            transaction.hidden = keys.iter().map(view_of).map(Hidden::new).collect();
+        }
+    }
+
     /// Whether the last command has left changes or locks for the caller to report or release.
     #[inline(always)]
     pub fn has_unreported(&self) -> bool {

@@ -17,7 +17,7 @@ use crate::format::error::ReadError;
 use crate::format::meta::Meta;
 use crate::format::record::in_memory::RecordRef;
 use crate::keyspace::missing::Part;
-use crate::keyspace::shard::NO_BATCH;
+use crate::keyspace::shard::{NO_BATCH, Scope};
 
 /// Result of a lookup without the lock.
 enum Lookup<'a> {
@@ -102,6 +102,9 @@ impl Access<'_> {
         self.check_clock()?;
         if shard.view.unsettled.any() {
             self.give_way(key.shard, Some(key.hash))?;
+            if self.order.role == Role::Command && shard.has_reserved(Scope::Keys(&[key.hash])) {
+                return Ok(SharedRead::NotPossible(use_entry));
+            }
         }
         let space = &shard.spaces[usize::from(key.space)];
         let now_s = self.now_s;

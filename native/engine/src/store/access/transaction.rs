@@ -31,7 +31,7 @@ use crate::format::error::{Contended, ReadError, WriteError};
 use crate::format::meta::{Change as ChangeKind, Meta};
 use crate::keyspace::missing::Part;
 use crate::keyspace::object::Malformed;
-use crate::keyspace::shard::{Reserved, Scope, Shard};
+use crate::keyspace::shard::{Hidden, Reserved, Scope, Shard};
 use crate::keyspace::working_set::WorkingSet;
 use crate::store::core::Core;
 
@@ -49,6 +49,8 @@ pub(super) struct Transaction<'e> {
     shards: LockedShards<'e>,
     /// Set while it holds keys. It has no shards between its commands then.
     pub(super) held: Option<Box<HeldKeys<'e>>>,
+    /// See [`Access::make_readers_wait`].
+    pub(super) hidden: Vec<Hidden<'e>>,
     /// Whether it waits for keys on disk instead of being run again.
     pub(super) waits: bool,
     /// Its shard reservations, from the first wait on.
@@ -90,6 +92,7 @@ impl<'e> Transaction<'e> {
         Transaction {
             shards,
             held: None,
+            hidden: Vec::new(),
             waits: false,
             reserved: Vec::new(),
             used,

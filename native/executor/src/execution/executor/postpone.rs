@@ -85,8 +85,12 @@ impl Batch<'_> {
         }
         probe::mark("a command waited for an orphan");
         self.session.end_turn();
-        // The orphan may be such a script, or be waiting for one.
-        let Some(script) = self.server.node.scripts.busy(self.server.config().busy_threshold())
+        let threshold = self.server.config().busy_threshold();
+        // The orphan may be such a script, here or on its leader, or be waiting for one.
+        let elsewhere = || self.server.clients().orphans.slow_script(threshold);
+        let busy = self.server.node.scripts.busy(threshold);
+        let Some(script) =
+            busy.or_else(|| elsewhere().filter(|_| !self.leads || self.groups.is_some()))
         else {
             return Some(Ran::Stopped(Next::Control(POLL_AGAIN)));
         };

@@ -71,6 +71,10 @@ impl Batch<'_> {
                 && entry.command.runs == Runs::Leader
                 && !is_solitary(entry, args)
                 && !is_per_node(session, entry)
+                // The invalidations of a round's own writes follow all of its replies.
+                && !(session.takes_pushes()
+                    && session.forward.ends_with_write()
+                    && !entry.has(Flag::Write))
                 && entry.accepts(args.len())
                 && !(server.clients().orphans.are_any() && self.follows_orphan(entry, args))
                 && (session.service != Service::Cluster

@@ -129,6 +129,10 @@ impl Locking {
 
 /// Runs the script to its end and commits its writes. Returns the script's outcome.
 fn finish(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault> {
+    if ctx.long && !call.read_only {
+        let keys: Vec<_> = call.keys.iter().map(|name| ctx.key(name)).collect();
+        ctx.access.make_readers_wait(&keys);
+    }
     order::opened(ctx)?;
     let outcome = run_once(ctx, call)?;
     if ctx.access.needs_more_shards() {

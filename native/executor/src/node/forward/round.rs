@@ -199,6 +199,11 @@ impl Forward {
         self.round.phase == Phase::Open && self.round.is_silent == (mode != ReplyMode::On)
     }
 
+    /// Whether the last command that has joined the round may write.
+    pub(crate) fn ends_with_write(&self) -> bool {
+        self.round.commands.last().is_some_and(|(entry, _)| has_effects(entry))
+    }
+
     /// Whether a command that has been sent may have had an effect.
     pub(crate) fn is_in_doubt(&self) -> bool {
         self.round.phase == Phase::Sent && self.round.is_in_doubt()

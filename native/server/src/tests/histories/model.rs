@@ -1,7 +1,9 @@
 //! Searches for one order of all calls in which a server with a single thread would have sent each
 //! connection exactly what it has received. docs/reference/consistency.md states these rules.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::VecDeque;
+
+use ferric_runtime::random::HashSet;
 
 use super::client::{Call, History};
 use super::plan::{Form, ITEMS, Kind, LISTS, STRINGS, Step, name};
@@ -68,7 +70,7 @@ pub(super) fn check(rules: &Rules<'_>) -> Result<(), Box<State>> {
     let items = [Item { value: Some((0, NEVER)), ..Item::default() }; ITEMS];
     let mut furthest = State { items, connections, ..State::default() };
     let mut open = vec![furthest.clone()];
-    let mut seen = HashSet::new();
+    let mut seen = HashSet::default();
     let progress = |state: &State| state.connections.iter().map(|it| it.calls).sum::<usize>();
     while let Some(state) = open.pop() {
         let attempt = || Attempt { rules, state: state.clone(), earliest_ms: 0, latest_ms: NEVER };

@@ -48,7 +48,7 @@ impl Account {
         self.user.load_full()
     }
 
-    /// Changes both before and after the rules do, so that no reader of either misses that.
+    /// Changes both before and after the rights do, so that no reader of either misses that.
     #[inline]
     pub fn revision(&self) -> u64 {
         self.revision.load(SeqCst)
@@ -57,12 +57,15 @@ impl Account {
     /// Replaces the rules. They also apply to clients that are already connected.
     pub(super) fn set(&self, user: User) {
         let unrestricted = user.is_unrestricted();
-        self.revision.fetch_add(1, SeqCst);
+        // A new revision restarts the user's running scripts, which a new password need not.
+        let old = self.user();
+        let step = u64::from(old.root != user.root || old.selectors != user.selectors);
+        self.revision.fetch_add(step, SeqCst);
         // The flag may be true only while the visible rules, old or new, are unrestricted.
         self.unrestricted.store(false, Relaxed);
         self.user.store(Arc::new(user));
         self.unrestricted.store(unrestricted, Relaxed);
-        self.revision.fetch_add(1, SeqCst);
+        self.revision.fetch_add(step, SeqCst);
     }
 
     /// Marks the user as deleted and revokes all permissions of its clients.

@@ -9,14 +9,17 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::time::{Duration, Instant};
 
 use ferric_commands::Args;
 use ferric_commands::table::{self, CommandEntry, Flag, Trait};
 use ferric_resp::{ArgSlices, Decoder, Limits, Step};
 use ferric_runtime::random::{HashMap, HashSet};
 use ferric_runtime::sync::RwLock;
+use ferric_runtime::time;
 
 use super::{Client, Clients};
+use crate::state::scripts::Kind;
 
 /// Commands with more keys or bytes than these count as using all keys.
 const MAX_KEYS: usize = 4096;
@@ -29,6 +32,7 @@ pub struct Footprint {
     is_everything: bool,
     /// The input so far ends within a command.
     is_incomplete: bool,
+    script: Option<Kind>,
 }
 
 impl Footprint {
@@ -50,6 +54,10 @@ impl Footprint {
         let inner = table::wrapped(entry, args).map_or(entry, |(inner, _)| inner);
         if writes(inner) && !inner.has(Flag::Blocking) {
             self.add(entry, args);
+            if inner.is(Trait::RunsScript) {
+                let is_function = inner.command.name.eq_ignore_ascii_case("fcall");
+                self.script.get_or_insert(if is_function { Kind::Function } else { Kind::Script });
+            }
         }
     }
 
@@ -108,6 +116,8 @@ struct Table {
     entries: BTreeMap<Ticket, Vec<Option<u64>>>,
     by_key: std::collections::BTreeSet<(Option<u64>, Ticket)>,
     by_client: HashMap<u64, Ticket>,
+    /// Those that have a script to run, with the time at which they were closed.
+    scripts: BTreeMap<Ticket, (Instant, Kind)>,
 }
 
 /// Keeps later commands from a closed connection's keys, until it is dropped.
@@ -130,6 +140,7 @@ impl Orphan {
         table.by_key.extend(entries.iter().map(|key| (*key, ticket)));
         table.entries.insert(ticket, entries);
         table.by_client.insert(client.id, ticket);
+        table.scripts.extend(keys.script.map(|kind| (ticket, (time::now(), kind))));
         let orphan = Arc::new(Orphan { clients: Arc::clone(clients), id: client.id });
         *client.orphan.lock() = Arc::downgrade(&orphan);
         Some(orphan)
@@ -140,6 +151,7 @@ impl Drop for Orphan {
     fn drop(&mut self) {
         let mut table = self.clients.orphans.table.write();
         let Some(ticket) = table.by_client.remove(&self.id) else { return };
+        table.scripts.remove(&ticket);
         for key in table.entries.remove(&ticket).unwrap_or_default() {
             table.by_key.remove(&(key, ticket));
         }
@@ -156,6 +168,12 @@ impl Orphans {
     /// How many there have been.
     pub fn registered(&self) -> u64 {
         self.registered.load(SeqCst)
+    }
+
+    /// The kind of the first script among them, if it has been an orphan for this long.
+    pub fn slow_script(&self, threshold: Duration) -> Option<Kind> {
+        let &(closed, kind) = self.table.read().scripts.values().next()?;
+        (time::since(closed) >= threshold).then_some(kind)
     }
 
     /// Whether this client has to wait before it uses these keys.

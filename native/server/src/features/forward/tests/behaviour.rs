@@ -248,12 +248,12 @@ fn an_invalidation_is_repeated_after_a_read_that_the_leader_has_paused() {
     reader.run(&mut world, "HELLO 3");
     assert_eq!(reader.run(&mut world, "CLIENT TRACKING ON"), "OK");
     assert_eq!(admin.run(&mut world, "CLIENT PAUSE 600000 WRITE"), "OK");
-    reader.send("SET k 1; GET k");
+    reader.send("PFCOUNT k");
     assert_eq!(reader.receive(&mut world, 1), "(waiting)");
     world.servers[1].tracking().invalidate_all(Sending::now(world.servers[1].config()));
     assert_eq!(reader.receive(&mut world, 2), "[invalidate nil]; (waiting)");
     assert_eq!(admin.run(&mut world, "CLIENT UNPAUSE"), "OK");
-    assert_eq!(reader.receive(&mut world, 3), "OK; 1; [invalidate [k]]");
+    assert_eq!(reader.receive(&mut world, 2), "0; [invalidate [k]]");
 }
 
 #[test]
@@ -294,6 +294,25 @@ fn a_closed_connection_keeps_its_keys_until_the_leader_has_ended_its_round() {
     assert!(!later.session.awaits_round());
     world.pipe(1, 0).is_stalled = false;
     assert_eq!(later.receive(&mut world, 1), "old");
+}
+
+#[test]
+fn a_follower_answers_busy_behind_the_slow_script_of_a_closed_connection() {
+    let (mut world, [mut closed, mut later]) = start([1, 1]);
+    assert_eq!(later.run(&mut world, "CONFIG SET busy-reply-threshold 0"), "OK");
+    world.pipe(1, 0).is_stalled = true;
+    assert_eq!(closed.run(&mut world, "EVAL return(1) 0"), "(waiting)");
+    drop(closed);
+    let reply = later.run(&mut world, "GET k");
+    assert!(reply.contains("BUSY") && reply.contains("SCRIPT KILL"), "{reply}");
+}
+
+#[test]
+fn a_forwarded_read_follows_the_invalidation_of_its_clients_own_write() {
+    let (mut world, [mut client]) = start([1]);
+    client.run(&mut world, "HELLO 3; CLIENT TRACKING ON; GET k");
+    client.send("SET k 1; GET k");
+    assert_eq!(client.receive(&mut world, 3), "OK; [invalidate [k]]; 1");
 }
 
 #[test]
