@@ -113,6 +113,18 @@ fn a_read_waits_for_a_script_that_may_outlast_a_ttl() {
 }
 
 #[test]
+fn a_script_does_not_list_a_key_together_with_one_from_after_its_expiry() {
+    simulate("SET k1 1 PX 20", |store| {
+        let mut client = connect(store);
+        // The loop makes it a long command, and it lists the keys with its second call.
+        let source = "for i=1,2e7 do end redis.call('GET','a') return redis.call('KEYS','k*')";
+        let list = command(&format!("EVAL {} 6 a b c d e f", source.replace(' ', "\t")));
+        assert_eq!(beside(store, &mut client, &list, || drop(say(store, "SET k2 1"))), "");
+        assert_eq!(finish(store, &mut client, b""), "k2");
+    });
+}
+
+#[test]
 fn a_new_password_does_not_restart_a_script() {
     simulate("ACL SETUSER ann on nopass ~* +@all", |store| {
         let mut client = connect(store);

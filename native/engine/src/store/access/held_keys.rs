@@ -135,11 +135,9 @@ impl<'e> Access<'e> {
         if let (&[shard], Scope::Keys(&[hash])) = (numbers, scope) {
             return self.hold_and_lock(&[Hint { space: 0, shard, hash }]);
         }
-        // It goes on to use keys that it does not name.
-        let is_behind = self.is_behind();
         let transaction = self.keep_shards(&self.every_shard())?;
-        if is_behind && !matches!(scope, Scope::Keys([_, ..])) {
-            transaction.note_later_use(&Hint::default());
+        if !matches!(scope, Scope::Keys([_, ..])) {
+            transaction.note_unnamed_keys();
         }
         transaction.lend(numbers, scope)
     }
@@ -206,8 +204,10 @@ impl<'e> Access<'e> {
     fn keep_shards(&mut self, numbers: &[u16]) -> Result<&mut Transaction<'e>, Contended> {
         let shards = self.lock_or_restart(numbers, Scope::NO_KEYS)?;
         self.check_nothing_expired(&shards)?;
+        let is_late = self.is_behind();
         let transaction = self.open_transaction();
         transaction.exchange_keys_for(shards);
+        transaction.has_locked_late = is_late;
         Ok(transaction)
     }
 

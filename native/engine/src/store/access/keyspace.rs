@@ -326,7 +326,7 @@ impl Access<'_> {
             }
         };
         outcome?;
-        self.catch_up_for_listing();
+        self.catch_up_for_listing(|| found.iter().any(|(slot, _)| slot.expiry_s() != 0));
         let held =
             found.iter().find(|(slot, entry)| self.is_expired_and_held(shard, *slot, *entry));
         let held = held.map(|(slot, _)| slot.hash());
@@ -338,9 +338,13 @@ impl Access<'_> {
         Ok(Chunk { next, used, is_cold, held })
     }
 
-    /// A command that lists keys has not read the clock itself, so it need not restart.
-    fn catch_up_for_listing(&mut self) {
-        if self.order.role == Role::Command && self.transaction.is_none() {
+    /// A command that lists keys has not read the clock itself, so it need not restart. A
+    /// transaction keeps its time, on which the list depends if any of its keys has an expiry.
+    fn catch_up_for_listing(&mut self, has_expiry: impl FnOnce() -> bool) {
+        if let Some(transaction) = &mut self.transaction {
+            transaction.note_unnamed_keys();
+            self.has_met_expiry |= has_expiry();
+        } else if self.order.role == Role::Command {
             self.catch_up();
         }
     }
@@ -517,7 +521,7 @@ impl Access<'_> {
             Ok(Visit::Lost(_)) | Err(ReadError::Damaged) => return Ok(None),
             entry => entry?,
         };
-        self.catch_up_for_listing();
+        self.catch_up_for_listing(|| slot.expiry_s() != 0);
         if self.is_expired_and_held(shard, slot, entry) {
             return Err(self
                 .transaction

@@ -65,6 +65,8 @@ pub(super) struct Transaction<'e> {
     has_met_reserved_key: bool,
     /// Others have been able to use keys that it had yet to use, and one has done so at a later time.
     pub(super) has_shared_shards: bool,
+    /// The clock had advanced when it exchanged its keys for shards.
+    pub(super) has_locked_late: bool,
     follows_later_command: bool,
     /// The pending flushes and swaps, if any.
     arrangement: Option<Arrangement>,
@@ -101,6 +103,7 @@ impl<'e> Transaction<'e> {
             widen: false,
             has_met_reserved_key: false,
             has_shared_shards: false,
+            has_locked_late: false,
             follows_later_command: false,
             arrangement: None,
             pending: Pending::default(),
@@ -199,6 +202,11 @@ impl<'e> Transaction<'e> {
     pub(super) fn note_later_use(&mut self, key: &Hint) {
         let is_declared = self.held.as_ref().is_some_and(|held| held.is_declared(key));
         self.follows_later_command |= self.has_shared_shards && !is_declared;
+    }
+
+    /// Notes that it uses keys that it does not name, so that their last use is unknown.
+    pub(super) fn note_unnamed_keys(&mut self) {
+        self.follows_later_command |= self.has_locked_late;
     }
 
     /// The shards of the keys that it has written or claimed, ascending.
