@@ -86,12 +86,17 @@ impl Switchover {
     }
 
     /// Checks that A accepts writes, or is fenced for this successor.
-    fn check_source(&self, source: &Fields, successor: &str) -> Outcome<()> {
+    fn check_source(&mut self, source: &Fields, successor: &str) -> Outcome<()> {
         match source.get("successor") {
             "" if source.get("id") == "0" => Ok(()),
             "" => Err(format!("{} itself follows a server; name the source first", self.a).into()),
             fenced if fenced == successor => Ok(()),
-            other => Err(format!("{} is fenced for another server, {other}", self.a).into()),
+            other => {
+                // Neither a repetition nor lifting the fence would be good advice.
+                self.may_be_fenced = false;
+                let remedy = "finish that switchover, with the addresses that began it";
+                Err(format!("{} is fenced for another server, {other}; {remedy}", self.a).into())
+            }
         }
     }
 
@@ -124,7 +129,11 @@ impl Switchover {
         fence.splice(1..2, ["SWITCH", "FENCE", successor].map(Vec::from));
         let began = Instant::now();
         self.may_be_fenced = true;
-        self.a.ask(&fence)?;
+        if let Err(error) = self.a.call(&fence)? {
+            let source = self.a.state()?;
+            self.check_source(&source, successor)?;
+            return Err(format!("{}: {error}", self.a).into());
+        }
         let mut ticket = String::new();
         let mut seal_at = began;
         let is_promoted = self.wait(&mut |run| {

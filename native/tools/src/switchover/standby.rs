@@ -9,7 +9,7 @@ use crate::client::Connection;
 use crate::import::follow::{COMMAND, Status};
 
 pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
-    let standby = run.b.state()?;
+    let mut standby = run.b.state()?;
     if standby.get("id") == "0" {
         return finish(run, source, &standby);
     }
@@ -28,6 +28,12 @@ pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
     run.report(status.text("warning").split_terminator("; ").map(String::from).collect())?;
     if run.options.is_dry_run {
         return Ok(());
+    }
+    if !run.may_be_fenced {
+        run.b.step(&["CLAIM"])?;
+        standby = run.b.state()?;
+        // The standby reconnects, which writers should not wait for.
+        await_current(run, |run| &mut run.b)?;
     }
     let promote = |run: &mut Switchover, ticket: &str| match run.b.call(&[
         COMMAND,

@@ -304,7 +304,8 @@ fn store(
         position.may_copy = shown.may_copy;
     }
     let Some(Records { source, position }) = edit(records)? else { return Ok(None) };
-    let (id, timeline) = (fastrand::u64(1..), server.engine().timeline().0);
+    let id = position.id & switch::CLAIM_MASK | fastrand::u64(1..=!switch::CLAIM_MASK);
+    let timeline = server.engine().timeline().0;
     let records = Records { source, position: Position { id, timeline, ..position } };
     keys.write(&mut locked, Some(records.clone()))?;
     server.engine().set_has_source(true);

@@ -1,6 +1,7 @@
 //! FERRICSTORE.FOLLOW SWITCH: the steps of `ferricstore switchover`.
 //!
 //! ```text
+//!  standby  CLAIM   takes a name that no copy of its directory has
 //!  source   FENCE   refuses writes from now on, also after a restart
 //!  source   SEAL    logs a ticket, which reaches the followers after the last write
 //!  standby  ACCEPT  takes over if it has that ticket, and stores it with its own position
@@ -11,9 +12,13 @@
 //! standby's current [`Position::id`]. So once RESUME has succeeded there, no ACCEPT that is still
 //! on its way can, and the source may CANCEL.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
+
 use ferric_runtime::random::random_u64;
 
-use super::{accept_writes, add_login, await_sync, check_promotion, exceeds_maxmemory, store};
+use super::{
+    accept_writes, add_login, await_sync, change, check_promotion, exceeds_maxmemory, store,
+};
 use crate::features::replicaof::CUT_BACK;
 use crate::features::replicas::standby::history_name;
 use crate::node::catalog::explain;
@@ -29,6 +34,8 @@ use crate::state::replicas::history::{self, Succession};
 /// The start of a successor's name if that is a Redis replica.
 const REDIS: &str = "redis:";
 const MAX_NAME_BYTES: usize = 300;
+/// The bits of a [`Position::id`] that only CLAIM changes.
+pub(super) const CLAIM_MASK: u64 = u64::MAX << 32;
 
 const CONFLICT: Fault = Fault::error(
     "ERR the switchover does not fit this store's state, which another command has changed",
@@ -42,6 +49,7 @@ const NOT_READY: Fault = Fault::error(
 pub(super) fn run(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     match (&args[2].to_ascii_uppercase()[..], &args[3..]) {
         (b"STATUS", []) => status(ctx),
+        (b"CLAIM", []) => claim(ctx),
         (b"FENCE", [successor, source @ ..]) => fence(ctx, name(successor)?, source),
         (b"SEAL", [successor, id]) => seal(ctx, name(successor)?, name(id)?),
         (b"ACCEPT", [ticket, predecessor]) => accept(ctx, name(ticket)?, name(predecessor)?),
@@ -69,8 +77,12 @@ fn status(ctx: &mut Context<'_, '_>) -> Outcome {
     let history = history::read(ctx.access)?;
     let obstacle = check_successor(ctx, &position).err().map(explain);
     let handover = position.handover.unwrap_or_default();
+    let mut name = format!("{:016x}", server.engine().timeline().0);
+    if position.is_standby {
+        name += &format!(".{:08x}", position.id >> CLAIM_MASK.trailing_zeros());
+    }
     let fields = [
-        ("name", format!("{:016x}", server.engine().timeline().0)),
+        ("name", name),
         ("history", history_name(server, &history)),
         ("id", position.id.to_string()),
         ("followed", position.replication_id),
@@ -84,6 +96,22 @@ fn status(ctx: &mut Context<'_, '_>) -> Outcome {
         ctx.reply.bulk_str(name);
         ctx.reply.bulk_str(&value);
     }
+    Ok(())
+}
+
+/// `CLAIM`, only while the source is not fenced. The name depends on the process, so that two runs
+/// for one standby agree. It is stored, so that the fence still names the standby after a restart.
+fn claim(ctx: &mut Context<'_, '_>) -> Outcome {
+    let mut hasher = DefaultHasher::new();
+    ctx.caller.server.run_id().hash(&mut hasher);
+    let claim = hasher.finish() & CLAIM_MASK;
+    change(ctx, |records| {
+        let is_following = |it: &Position| it.is_standby && it.link != Link::Stopped;
+        let mut records = records.filter(|it| is_following(&it.position)).ok_or(CONFLICT)?;
+        let earlier = std::mem::replace(&mut records.position.id, claim);
+        Ok((earlier & CLAIM_MASK != claim).then_some(records))
+    })?;
+    ctx.reply.ok();
     Ok(())
 }
 

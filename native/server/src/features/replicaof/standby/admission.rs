@@ -44,7 +44,9 @@ pub(crate) fn follow_successor(applier: &mut Applier<'_>, source: &Greeting) -> 
                 .into(),
         ));
     }
-    super::forget_own_standbys(applier.store(), &handover.successor)?;
+    // A consumer's name lacks the successor's claim.
+    let name = handover.successor.split('.').next().unwrap_or_default();
+    super::forget_own_standbys(applier.store(), name)?;
     applier.record(Position {
         data: Data::Copy,
         consent: Consent::Similar,

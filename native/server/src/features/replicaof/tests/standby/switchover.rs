@@ -109,3 +109,17 @@ fn no_write_that_races_with_the_fence_is_lost() {
     });
     assert_eq!(standby.run("GET n"), source.run("GET n"));
 }
+
+#[test]
+fn a_fence_for_a_standby_does_not_admit_a_copy_of_its_directory() {
+    let (source, standby, _) = pair("PING", "CONFIG SET serve-replicas yes");
+    commit(&standby);
+    let copy = on(standby.disk.volume_snapshot());
+    let claim = format!("{SWITCH} CLAIM");
+    succeed(&standby, &claim);
+    succeed(&copy, &claim);
+    assert_eq!(fence(&source, &standby), OK);
+    assert!(fence(&source, &copy).contains("does not fit"));
+    succeed(&standby, &format!("{claim}; {RESUME}"));
+    assert_eq!(fence(&source, &standby.restarted()), OK);
+}
