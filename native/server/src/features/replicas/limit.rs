@@ -1,13 +1,14 @@
 //! Keeps the [stored limit](crate::state::replicas::offsets) just ahead of a replica's offset.
+//!
+//! A limit has room only for commands of writes that are committed. So a copy of the store that has
+//! the limit also has those writes, at whatever moment it was made.
 
 use super::consumer::Caller;
 use crate::base::clock::steady_ms;
 use crate::node::server::Server;
 
-/// A busy link stores a limit this often, with room for the commands of twice that time.
-const INTERVAL_MS: u64 = 250;
 /// Room for three pings, but for no transaction.
-const MIN_ROOM_BYTES: u64 = 42;
+const ROOM_BYTES: u64 = 42;
 const RETRY_INTERVAL_MS: u64 = 100;
 /// A store that can no longer write needs its replica most, so the stream goes on after this time.
 const MAX_WAIT_MS: u64 = 10_000;
@@ -17,10 +18,10 @@ const MAX_WAIT_MS: u64 = 10_000;
 pub(super) struct Limit {
     /// The offset after the commands that are about to be sent.
     pub offset: u64,
+    /// The offset after an argument that is sent in parts, which then need only one update.
+    pub announced: u64,
     /// The store has at least this limit.
     stored: Option<u64>,
-    /// The offset and the time at which that was committed.
-    stored_at: (u64, u64),
     /// The limit that is being stored.
     update: Option<u64>,
     caller: Caller,
@@ -35,8 +36,8 @@ impl Limit {
     /// Advances an update, and returns whether the commands up to `offset` may be sent.
     pub(super) fn poll(&mut self, server: &Server, id: &str) -> bool {
         let now_ms = steady_ms();
-        if self.update.is_none() && now_ms >= self.retry_ms {
-            self.update = self.next(now_ms);
+        if self.update.is_none() && now_ms >= self.retry_ms && Some(self.offset) > self.stored {
+            self.update = Some(self.offset.max(self.announced) + ROOM_BYTES);
         }
         if let Some(limit) = self.update {
             self.store(server, id, limit);
@@ -58,18 +59,7 @@ impl Limit {
         self.has_given_up
     }
 
-    fn next(&self, now_ms: u64) -> Option<u64> {
-        let (offset, at_ms) = self.stored_at;
-        let age_ms = now_ms - at_ms;
-        let room = self.stored.and_then(|limit| limit.checked_sub(self.offset));
-        let is_due = room.is_none_or(|room| room > MIN_ROOM_BYTES && age_ms >= INTERVAL_MS);
-        let expected = (self.offset - offset) * INTERVAL_MS / age_ms.max(INTERVAL_MS);
-        is_due.then(|| self.offset + MIN_ROOM_BYTES.max(2 * expected))
-    }
-
     fn store(&mut self, server: &Server, id: &str, limit: u64) {
-        // A lower limit may be committed even if the command fails.
-        self.stored = self.stored.min(Some(limit));
         let text = limit.to_string();
         let args = [b"REPLICA", id.as_bytes(), text.as_bytes()];
         let Some(outcome) = self.caller.poll(server, args) else { return };
@@ -77,7 +67,6 @@ impl Limit {
         self.error = outcome.err();
         if self.error.is_none() {
             self.stored = Some(limit);
-            self.stored_at = (self.offset, steady_ms());
         } else {
             self.retry_ms = steady_ms() + RETRY_INTERVAL_MS;
         }

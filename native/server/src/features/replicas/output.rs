@@ -22,6 +22,9 @@ use crate::state::export::LIST_NODE;
 use crate::state::export::queue::{CountingSink, MAX_CHUNK_BYTES};
 use crate::state::replicas::link::{End, Part};
 
+/// Each flush for a Redis replica waits for a commit of its [limit](super::limit).
+const FLUSH_BYTES: usize = 1 << 20;
+
 pub(super) struct Output {
     pub pipe: Pipe,
     buffer: Encoder,
@@ -90,13 +93,14 @@ impl Output {
                 self.long_arg(arg.len() as u64, |pipe| _ = pipe.send(Part::Commands, arg));
             }
         }
-        if self.buffer.len() >= MAX_CHUNK_BYTES {
+        if self.buffer.len() >= FLUSH_BYTES {
             self.flush();
         }
     }
 
     fn long_arg(&mut self, len: u64, send: impl FnOnce(&Pipe)) {
         self.buffer.raw(format!("${len}\r\n").as_bytes());
+        self.pipe.announce(self.offset() + len);
         self.flush();
         send(&self.pipe);
         self.flushed += len;

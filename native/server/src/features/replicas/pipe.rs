@@ -100,6 +100,11 @@ impl Pipe {
         }
     }
 
+    /// Lets the next limit reach this offset, up to which the commands are already determined.
+    pub(super) fn announce(&self, offset: u64) {
+        self.limit.as_ref().inspect(|limit| limit.lock().announced = offset);
+    }
+
     /// Waits until the stored limit allows so many more bytes of commands.
     pub(super) fn reserve(&self, bytes: usize) -> Result<(), End> {
         let Some(limit) = &self.limit else { return Ok(()) };
@@ -133,7 +138,6 @@ impl Pipe {
     /// Waits until the link has taken the bytes.
     pub(super) fn send(&self, part: Part, bytes: &[u8]) -> Result<(), End> {
         if let Part::Commands = part {
-            // Also without bytes, because the limit of an idle link has to come down.
             self.reserve(bytes.len())?;
         }
         for chunk in bytes.chunks(MAX_CHUNK_BYTES) {

@@ -308,7 +308,19 @@ fn an_older_copy_of_the_source_does_not_overwrite_its_replica_but_a_restart_does
 }
 
 #[test]
-fn the_limit_of_an_offset_is_stored_during_a_pause_and_comes_down_after_a_burst() {
+fn a_snapshot_of_a_busy_source_that_lacks_one_write_does_not_overwrite_its_replica() {
+    let mut store = source();
+    let mut replica = Replica::synced(&store);
+    store.fill(1);
+    replica.changes(&mut store);
+    let disk = store.disk.volume_snapshot();
+    store.write("SET k new");
+    replica.changes(&mut store);
+    assert!(Replica::ask(&source_on(disk), &replica.id, replica.offset).1.contains("older copy"));
+}
+
+#[test]
+fn the_limit_of_an_offset_is_stored_during_a_pause_and_has_no_room_for_later_writes() {
     let mut store = source();
     let mut replica = Replica::synced(&store);
     store.fill(4);
@@ -318,7 +330,7 @@ fn the_limit_of_an_offset_is_stored_during_a_pause_and_comes_down_after_a_burst(
         let id = replica.id.as_bytes();
         store.server.with_access(|access| offsets::covers(access, id, offset as u64)) == Ok(true)
     };
-    eventually("it has come down", || !covers(replica.offset + 1000));
+    assert!(!covers(replica.offset + 1000));
     assert!(covers(replica.offset));
 }
 
