@@ -18,6 +18,7 @@ use crate::features::export::slots::remove_unfinished_exports;
 use crate::features::groups::alone::open_group_alone;
 use crate::features::groups::record::lead_group;
 use crate::features::replicas::consent::begin_run;
+use crate::features::replicas::roster;
 use crate::features::{archive, search};
 use crate::node::catalog::copied::copy_catalog_after_outage;
 use crate::node::catalog::libraries::copy_libraries_after_outage;
@@ -73,6 +74,7 @@ pub fn open(mut engine: Options, options: ServerOptions) -> Result<Server, OpenE
     check_saves(&server);
     if is_single {
         begin_run(&server);
+        roster::note_start(&server);
         // Before the catalog goes, and before the first snapshot, so that every restore has the
         // users.
         record_at_start(&server);

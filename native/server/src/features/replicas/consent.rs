@@ -2,13 +2,15 @@
 //!
 //! A replica that has one of our IDs is judged by that. One with an ID of its own has been sent
 //! REPLICAOF by an operator. One without an ID is new, or has restarted from an append-only file
-//! with all its data. That is served only in the history for which `serve-replicas` was turned on.
+//! with all its data. That is served only in the history for which `serve-replicas` was turned on,
+//! and only if the [roster] gives no reason for doubt.
 
 use ferric_engine::Access;
 use ferric_runtime::thread;
 
 use super::consumer::Caller;
 use super::pipe::{CHECK_INTERVAL, Pipe};
+use super::roster::{self, Roster};
 use crate::node::catalog::explain;
 use crate::node::context::{Fault, Outcome};
 use crate::node::server::Server;
@@ -25,6 +27,8 @@ const PROTECTED: &str =
     "a replica at this address has had the data of another store, or writes that this one lacks";
 const NEW_HISTORY: &str = "this store has been restored or replaced since serve-replicas was \
     turned on, and the replica may have newer data";
+const UNCONFIRMED: &str = "the replica has restarted, and may have newer data, because this store \
+    has started after a crash or from a copy of its directory since it last served that address";
 const CONSENT: &str = "to overwrite it, send it REPLICAOF NO ONE and then REPLICAOF again";
 const CONSENT_FOR_ALL: &str = "or run CONFIG SET serve-replicas yes here";
 const FENCED: &str = "this store is fenced for a switchover; follow its successor";
@@ -35,6 +39,10 @@ pub(super) fn check(pipe: &Pipe, history: &History, id: &[u8], offset: u64) -> R
     let covers = |id: &[u8], offset| {
         let covered = server.with_access(|access| offsets::covers(access, id, offset));
         covered.map_err(|fault| End::Closed(explain(fault)))
+    };
+    let read_roster = || {
+        let roster = server.with_access(|access| roster::update(access, &|_| ()));
+        roster.map_err(|fault| End::Closed(explain(fault)))
     };
     let protection = offsets::protection_id(&pipe.link.plan.address);
     if id.starts_with(ID_MARK.as_bytes()) {
@@ -56,6 +64,8 @@ pub(super) fn check(pipe: &Pipe, history: &History, id: &[u8], offset: u64) -> R
         PROTECTED
     } else if !history.has_consent(server.engine()) {
         NEW_HISTORY
+    } else if read_roster()?.may_be_ahead(&pipe.link.plan.address) {
+        UNCONFIRMED
     } else {
         return Ok(());
     };
@@ -92,6 +102,7 @@ pub(crate) fn give(server: &Server, access: &mut Access<'_>) -> Outcome {
             history.begin_run(server.engine().written());
         }
     });
+    let stored = stored.and_then(|()| roster::update(access, &Roster::allow_all).map(drop));
     match stored.and_then(|()| offsets::clear_protections(access)) {
         Err(Fault::Rerun(rerun)) => return Err(Fault::Rerun(rerun)),
         // A store that can no longer write must still be able to fill a replica.

@@ -16,6 +16,7 @@ mod limit;
 mod output;
 mod pipe;
 mod recent;
+pub(crate) mod roster;
 mod sender;
 pub(crate) mod standby;
 pub(crate) mod stopping;

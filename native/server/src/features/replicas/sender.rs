@@ -110,6 +110,9 @@ fn send_snapshot(pipe: &Pipe, snapshot: Transfer) -> Result<Position, End> {
         _ => (length.to_string(), "", format!(" of {length} bytes")),
     };
     log::info!("sending a snapshot{size} to the replica {}", link.plan.address);
+    if link.plan.standby.is_none() {
+        super::roster::note_served(&*pipe.server()?, &link.plan.address);
+    }
     node.replicas.clear_stop(&link.plan);
     node.replicas.full_syncs.fetch_add(1, Relaxed);
     pipe.send(Part::Preamble, format!("+FULLRESYNC {} 0\r\n${head}\r\n", link.id).as_bytes())?;

@@ -46,6 +46,7 @@ pub fn stop_after_followers(server: &Server, timeout: Duration, close: &dyn Fn()
         log::warn!("stopping, although these followers are behind: {}", behind.join(", "));
     }
     close();
+    super::roster::note_stop(server);
     if pauses {
         // An embedded store outlives its server.
         server.node.pause.end();

@@ -441,3 +441,37 @@ fn every_change_of_a_hyperloglog_invalidates_the_replicas_count() {
     store.write("PFADD p c");
     assert!(replica.changes(&mut store).starts_with("SETRANGE p 0 HYLL"));
 }
+
+/// Stops the store cleanly, and starts one on `copy` of its disk.
+fn stop_and_start(mut store: Store, copy: fn(&SimIo) -> SimIo) -> Store {
+    super::stopping::stop_after_followers(&store.server, std::time::Duration::ZERO, &|| ());
+    store.write("PING");
+    reopen(copy(&store.disk))
+}
+
+#[test]
+fn a_volume_snapshot_does_not_overwrite_a_replica_that_has_restarted() {
+    let mut store = source();
+    store.write("CONFIG REWRITE");
+    let id = Replica::synced(&store).id;
+    let mut older = stop_and_start(reopen(store.disk.volume_snapshot()), SimIo::snapshot);
+    assert!(Replica::ask_as(&older, "new", "?", 0).1.starts_with("+FULLRESYNC"));
+    assert!(Replica::ask(&older, "?", 0).1.contains("may have newer data"));
+    older.write("CONFIG SET serve-replicas yes");
+    Replica::synced(&older);
+
+    let crashed = reopen(store.disk.snapshot());
+    assert!(Replica::ask(&crashed, &id, 0).1.starts_with("+FULLRESYNC"));
+    Replica::synced(&crashed);
+}
+
+#[test]
+fn after_a_clean_stop_only_the_original_files_serve_a_replica_that_has_restarted() {
+    let mut store = source();
+    store.write("CONFIG REWRITE");
+    Replica::synced(&store);
+    let store = stop_and_start(store, SimIo::snapshot);
+    Replica::synced(&store);
+    let copy = stop_and_start(store, SimIo::copy_of_files);
+    assert!(Replica::ask(&copy, "?", 0).1.contains("may have newer data"));
+}
