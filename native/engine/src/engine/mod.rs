@@ -286,6 +286,20 @@ impl Engine {
         crate::PageImport::begin(&self.core, name, family)
     }
 
+    /// Writes again those of these pages that exist, which [`Access::import_pages`] would keep
+    /// even if they are corrupt. An import of the family must be under way. Waits for the disk.
+    ///
+    /// # Errors
+    /// See [`WriteError`](crate::WriteError). The call can be repeated.
+    pub fn rewrite_pages(
+        &self,
+        access: &mut Access<'_>,
+        family: u64,
+        pages: &[crate::NumberedPage<'_>],
+    ) -> Result<(), crate::WriteError> {
+        pages::rewrite(&self.core, access, family, pages)
+    }
+
     /// Begins a batch of commands at the wall-clock time `now_ms`, Unix milliseconds.
     pub fn enter(&self, now_ms: u64) -> Access<'_> {
         Access::new(&self.core, now_ms)

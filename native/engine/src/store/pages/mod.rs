@@ -23,6 +23,7 @@ mod policy;
 mod queue;
 mod reader;
 mod registry;
+mod rewrite;
 mod tidy;
 mod whole_copy;
 mod worker;
@@ -42,6 +43,7 @@ use queue::Queue;
 pub use reader::PageReader;
 pub(crate) use reader::{CopiedPages, LoadedPage};
 pub(crate) use registry::Registry;
+pub(crate) use rewrite::rewrite;
 pub(crate) use tidy::help_write_back;
 pub(crate) use worker::Worker;
 

@@ -188,11 +188,12 @@ impl<'h> Applier<'h> {
     pub(super) fn import_pages(
         &mut self,
         batch: &mut Batch,
-        first_of: Option<(&[u8], u64)>,
+        family: u64,
+        first_of: Option<&[u8]>,
         pages: &[NumberedPage<'_>],
     ) -> Result<(), End> {
         let unexpected = || End::Broken("the pages of a value have arrived out of order".into());
-        if let Some((key, family)) = first_of {
+        if let Some(key) = first_of {
             let import = self.store.get()?.engine().begin_page_import(key, family);
             batch.imports.push(import.ok_or_else(unexpected)?);
         }
@@ -202,6 +203,10 @@ impl<'h> Applier<'h> {
             let server = self.store.get()?;
             let outcome = server.with_access(|access| {
                 access.set_blocking(true);
+                // A full copy is the remedy for corruption, so it trusts no page that is here.
+                if before.data.is_partial() {
+                    server.engine().rewrite_pages(access, family, pages)?;
+                }
                 Ok(access.import_pages(import, pages)?)
             });
             match outcome {

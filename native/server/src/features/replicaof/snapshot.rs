@@ -362,8 +362,8 @@ impl<'l, 'h> Loader<'l, 'h> {
                     // The pages may need the space of what the batch replaces.
                     self.flush()?;
                 }
-                let first_of = is_first.then_some((key, family));
-                return self.applier.import_pages(&mut self.batch, first_of, &pages);
+                let first_of = is_first.then_some(key);
+                return self.applier.import_pages(&mut self.batch, family, first_of, &pages);
             }
             _ => {}
         }

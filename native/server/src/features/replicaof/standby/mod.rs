@@ -58,7 +58,7 @@ impl Standby {
             }
             Message::Settings(settings) => self.settings = Some(settings),
             Message::Pages { key, family, is_first, pages } => {
-                applier.import_pages(batch, is_first.then_some((key, family)), &pages)?;
+                applier.import_pages(batch, family, is_first.then_some(key), &pages)?;
             }
             Message::Record { .. } | Message::Delta { .. } | Message::Value { .. } => {
                 records::add(batch, message)?

@@ -1,5 +1,7 @@
 //! Values keep their form on a standby, and reading them there changes nothing.
 
+use ferric_engine::io::{Io, OpenMode};
+
 use super::*;
 
 fn numbers(count: usize) -> String {
@@ -152,4 +154,31 @@ fn a_standby_follows_again_after_an_outage_of_its_sources_cloud_tier() {
     bucket.set_outage(false);
     pass(&source, &standby, "PING");
     assert_eq!(standby.run("LINDEX l 0"), "$6\r\nurgent\r\n");
+}
+
+#[test]
+fn a_full_copy_replaces_a_corrupt_page() {
+    let list = format!("CONFIG SET page-size 512; RPUSH l{0} needle{0}; RPUSH l x", numbers(200));
+    let (source, standby, _) = pair(&list, "PING");
+    // Only records in sealed segments are read from the disk after a restart.
+    let filler = format!("SET filler {}", "x".repeat(400_000));
+    (0..4).for_each(|_| pass(&source, &standby, &filler));
+    standby.server.engine().close().expect("it closes");
+    let disk = standby.disk.snapshot();
+    for path in disk.file_names() {
+        let file = disk.open(&path, OpenMode::Read).expect("a file");
+        let mut bytes = vec![0; file.len().expect("a length") as usize];
+        file.read_exact_at(&mut bytes, 0).expect("its contents");
+        for offset in memchr::memmem::find_iter(&bytes, b"needle") {
+            disk.corrupt(&path, offset as u64, 1).expect("a file");
+        }
+    }
+    let standby = Rig::open(disk, standby.listener);
+    assert!(standby.run("LINDEX l 200").starts_with('-'));
+    standby.run(RESYNC);
+    pass(&source, &standby, "PING");
+    assert_eq!(standby.run("LINDEX l 200"), "$6\r\nneedle\r\n");
+    assert_eq!(standby.server.engine().stats().damaged_keys, 0);
+    standby.server.engine().tidy_pages();
+    assert_equal(&source, &standby.restarted());
 }
