@@ -24,6 +24,8 @@ pub(super) struct FullSync {
     pub keys: Option<u64>,
     /// See [`Greeting::receipt`].
     pub receipt: String,
+    /// The source is known to have had all writes that this store has from it.
+    pub is_continuation: bool,
 }
 
 /// Sends a command, and returns its reply: a string, or the text of an error.
@@ -128,6 +130,7 @@ fn with_ferricstore(
                     replication_id,
                     offset: 0,
                     receipt: greeting.receipt,
+                    is_continuation: false,
                     keys: info.map(key_count),
                 }),
                 standby,
@@ -145,7 +148,9 @@ fn with_redis(
     ask: &mut Ask<'_>,
     info: Option<&str>,
 ) -> Result<Option<FullSync>, End> {
-    note_offer(applier.position_mut(), "redis");
+    // Unlike the replication ID, this is known before the source begins a snapshot.
+    let process = shown(field(info, "run_id").unwrap_or_default().as_bytes());
+    note_offer(applier.position_mut(), &format!("redis{process}"));
     if applier.position().handover.is_some() {
         return Err(End::stopped(super::CUT_BACK));
     } else if applier.position().is_standby && !applier.position().may_copy_any() {
@@ -192,6 +197,7 @@ fn with_redis(
                 replication_id: id.into(),
                 offset,
                 receipt: String::new(),
+                is_continuation: is_continuation(&position, id, offset, info),
                 keys: info.map(key_count),
             }));
         }
@@ -201,6 +207,18 @@ fn with_redis(
         _ => return Err(unexpected(answer.as_bytes())),
     };
     record_continuation(applier, replication_id).map(|()| None)
+}
+
+/// Whether a Redis source with this ID and offset has passed through the store's position.
+fn is_continuation(position: &Position, id: &str, offset: u64, info: Option<&str>) -> bool {
+    if position.data != Data::Copy {
+        return position.replication_id == id;
+    } else if position.replication_id == id {
+        return offset >= position.offset;
+    }
+    // After a failover or a restart from a snapshot, the source tells where its earlier ID ended.
+    let next = field(info, "second_repl_offset").and_then(|it| it.parse().ok());
+    field(info, "master_replid2") == Some(&position.replication_id) && next > Some(position.offset)
 }
 
 fn record_continuation(applier: &mut Applier<'_>, replication_id: String) -> Result<(), End> {

@@ -64,11 +64,12 @@ pub(super) fn load(
     let (old, databases) = (applier.position().clone(), server.databases());
     drop(server);
     let is_empty = (own_keys, own_libraries) == (0, 0);
-    let is_related = old.replication_id == sync.replication_id || is_empty && old.kept == 0;
+    let is_related = sync.is_continuation || is_empty && old.kept == 0;
     // A standby has been admitted by stricter rules.
     let is_standby = applier.is_standby();
-    let consent = if is_related || is_standby { Consent::Anything } else { old.consent };
-    check_replacement(consent, own_keys, sync.keys)?;
+    if !is_related && !is_standby {
+        check_replacement(old.consent, own_keys, sync.keys)?;
+    }
     log::info!("migration: full sync from {}", applier.source().address());
     let first_mark = Marked { current_at_ms: wall_clock_us() / 1000, ..Marked::default() };
     applier.record(Position {
@@ -104,10 +105,8 @@ pub(super) fn load(
     if !is_standby {
         position.marked = Marked::default();
     }
-    if !overwrites || is_standby {
-        (position.replication_id, position.consent) =
-            (sync.replication_id.clone(), Consent::Similar);
-    }
+    position.replication_id.clone_from(&sync.replication_id);
+    position.consent = Consent::Similar;
     let mut loader = Loader::begin(applier, position)?;
     if old.may_discard {
         // The disk may have no space for any key until the old ones are gone.
@@ -122,9 +121,6 @@ pub(super) fn load(
     if end != mark || len != 0 && len != loader.position.sync_bytes {
         return Err(End::Broken("the source's snapshot does not end where it should".into()));
     }
-    // The source may not have reported its number of keys. Nothing of a tiny snapshot is applied
-    // yet.
-    check_replacement(consent, own_keys, Some(loader.position.sync_keys))?;
     // The reserved key space follows the databases.
     let first = if overwrites { 0 } else { databases };
     loader.delete_leftovers(first..databases + u16::from(is_standby))?;
@@ -184,17 +180,16 @@ pub(super) fn load_replaced(
 /// Stops before a snapshot of another history replaces data that may exist nowhere else.
 fn check_replacement(consent: Consent, own_keys: u64, keys: Option<u64>) -> Result<(), End> {
     const REMEDY: &str = "to replace them, run FERRICSTORE.FOLLOW RESUME RESYNC";
-    match (consent, keys) {
-        (Consent::Nothing, _) => Err(End::stopped(format!(
+    match consent {
+        Consent::Nothing => Err(End::stopped(format!(
             "the store has {own_keys} keys that are not from this source; {REMEDY}"
         ))),
-        (Consent::Similar, Some(keys)) if keys < own_keys.div_ceil(2) => {
-            Err(End::stopped(format!(
-                "the source seems to have lost its data: it has a new replication ID and {keys} \
-                 keys, and this store has {own_keys}; {REMEDY}"
-            )))
-        }
-        _ => Ok(()),
+        Consent::Similar => Err(standby::admission::needs_copy(&format!(
+            "the source may have lost its data or its last writes, because its replication \
+             history does not continue this store's (keys there: {}, here: {own_keys})",
+            keys.map_or("unknown".into(), |it| it.to_string())
+        ))),
+        Consent::Anything => Ok(()),
     }
 }
 

@@ -140,10 +140,14 @@ impl Rig {
     }
 
     fn full_sync(&self, id: &str, snapshot: &[u8]) -> Source {
-        let (mut source, _) = self.accept("");
-        source.raw(format!("\n+FULLRESYNC {id} {START}\r\n\n\n${}\r\n", snapshot.len()));
+        self.full_sync_at("", id, START, snapshot)
+    }
+
+    fn full_sync_at(&self, info: &str, id: &str, offset: u64, snapshot: &[u8]) -> Source {
+        let (mut source, _) = self.accept(info);
+        source.raw(format!("\n+FULLRESYNC {id} {offset}\r\n\n\n${}\r\n", snapshot.len()));
         source.raw(snapshot);
-        source.offset = START;
+        source.offset = offset;
         source
     }
 
@@ -479,6 +483,39 @@ fn a_source_that_restarts_empty_does_not_wipe_the_copy() {
     }
 }
 
+/// Offers a snapshot in which `a` is "other".
+fn offer(rig: &Rig, info: &str, id: &str, offset: u64) -> Source {
+    rig.full_sync_at(info, id, offset, &strings(&[("a", "other")]))
+}
+
+#[test]
+fn a_source_with_as_many_keys_is_copied_unasked_only_if_it_has_had_all_writes() {
+    let forked = |next| format!("master_replid2:{ID}\r\nsecond_repl_offset:{next}");
+    let (rig, source) = Rig::following(&[("a", "1")]);
+    drop(source);
+    for (info, id, offset) in
+        [("db0:keys=1", OTHER_ID, 5000), (&forked(START), OTHER_ID, 5000), ("", ID, START - 1)]
+    {
+        let _source = offer(&rig, info, id, offset);
+        assert!(rig.until_stopped().error.contains("does not continue"));
+        assert_eq!(rig.run("FERRICSTORE.FOLLOW RESUME, GET a"), "$1\r\n1\r\n");
+    }
+    offer(&rig, &forked(START + 1), OTHER_ID, 5000).commit("PING");
+    assert_eq!(rig.run("GET a"), "$5\r\nother\r\n");
+}
+
+#[test]
+fn resync_does_not_apply_to_a_source_that_has_restarted_again() {
+    let (rig, source) = Rig::following(&[("a", "1")]);
+    drop(source);
+    for info in ["run_id:first", "run_id:second"] {
+        let _source = offer(&rig, info, OTHER_ID, 0);
+        rig.until_stopped();
+        assert_eq!(rig.run("FERRICSTORE.FOLLOW RESUME RESYNC, GET a"), "$1\r\n1\r\n");
+    }
+    offer(&rig, "run_id:second", OTHER_ID, 0).commit("PING");
+}
+
 #[test]
 fn start_replaces_data_only_with_replace() {
     let rig = Rig::new();
@@ -714,8 +751,9 @@ fn search_indexes_follow_those_of_redis_stack() {
     source.commit("FT._DROPINDEXIFX users _FORCEKEEPDOCS");
     assert!(count("users *").contains("no such index"));
     // A second full sync brings one index back, and drops the other.
+    let offset = source.offset;
     drop(source);
-    rig.full_sync(ID, snapshot).commit("PING");
+    rig.full_sync_at("", ID, offset, snapshot).commit("PING");
     assert_eq!(count("users *"), "*1\r\n:1\r\n");
     assert_eq!(count("people *"), "*1\r\n:1\r\n");
     assert!(["all *", "staff *"].iter().all(|query| count(query).contains("no such index")));

@@ -27,6 +27,9 @@ pub(crate) fn note_offer(position: &mut Position, history: &str) {
     let earlier = std::mem::replace(&mut position.offered, history.into());
     if !earlier.is_empty() && earlier != history {
         position.may_copy = false;
+        if position.consent == Consent::Anything {
+            position.consent = Consent::Similar;
+        }
     }
 }
 
