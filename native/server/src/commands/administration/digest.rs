@@ -7,7 +7,7 @@ use std::fmt::Write;
 use std::ops::ControlFlow;
 
 use ferric_commands::stored::{Lookup, paged_bytes};
-use ferric_engine::{Entry, Keep, Key, Meta, PageSource, ReadError};
+use ferric_engine::{Entry, Keep, Key, PageSource};
 use ferric_values::hash::Hash;
 use ferric_values::keyed::in_parts;
 use ferric_values::list::{End, List};
@@ -20,6 +20,7 @@ use ferric_values::{Kind, StoredValue};
 use sha1::{Digest as _, Sha1};
 
 use crate::node::context::{Args, Context, Fault, Outcome, Rerun};
+use crate::node::server::permit::READ_ONLY;
 
 /// Keys visited at a time.
 const SCAN_BATCH: usize = 1000;
@@ -94,16 +95,34 @@ pub(super) fn values(ctx: &mut Context<'_, '_>, names: Args<'_>) -> Outcome {
 
 /// `DEBUG RELOAD`: writes every in-memory object as an image, which is read back on its next use.
 pub(super) fn reload(ctx: &mut Context<'_, '_>) -> Outcome {
+    if ctx.access.has_source() {
+        return Err(Fault::error(READ_ONLY));
+    }
     ctx.move_to_worker()?;
     for db in 0..ctx.caller.server.databases() {
         for name in keys(ctx, db)? {
             let key = ctx.key_in(db, &name);
-            let Some((meta, image, true)) = read(ctx, &key)? else { continue };
-            ctx.access.acquire(&key)?.put(&key, meta, &image)?;
+            for attempt in 0.. {
+                match rewrite(ctx, &key) {
+                    Err(Fault::Rerun(Rerun::Cold)) => ctx.wait_for_disk(attempt)?,
+                    Err(fault) => return Err(fault),
+                    Ok(()) => break,
+                }
+            }
         }
     }
     ctx.reply.ok();
     Ok(())
+}
+
+/// Uses the stored form, in which a sparse string has no zeros, and one lock, so that no write is
+/// undone.
+fn rewrite(ctx: &mut Context<'_, '_>, key: &Key<'_>) -> Outcome {
+    let mut locked = ctx.access.acquire(key)?;
+    let Some(entry) = locked.peek(key)?.filter(|it| it.object.is_some()) else { return Ok(()) };
+    let (meta, image) = entry.record();
+    let image = image.into_owned();
+    Ok(locked.put(key, meta, &image)?)
 }
 
 /// All keys of a database.
@@ -121,20 +140,6 @@ fn keys(ctx: &mut Context<'_, '_>, db: u16) -> Result<Vec<Vec<u8>>, Fault> {
     found.sort_unstable();
     found.dedup();
     Ok(found)
-}
-
-/// A key's metadata and image, and whether it is an in-memory object. Waits for the disk.
-fn read(ctx: &mut Context<'_, '_>, key: &Key<'_>) -> Result<Option<(Meta, Vec<u8>, bool)>, Fault> {
-    for attempt in 0.. {
-        let found = ctx.access.read(key, false, |entry| {
-            entry.map(|entry| (entry.meta, entry.image().into_owned(), entry.object.is_some()))
-        });
-        match found {
-            Err(ReadError::Cold) => ctx.wait_for_disk(attempt)?,
-            found => return Ok(found?),
-        }
-    }
-    Ok(None)
 }
 
 /// Adds the value of a key; false if there is none.

@@ -40,3 +40,17 @@ fn a_stop_waits_for_a_standby_and_names_one_that_stays_behind() {
     let behind = stop_after_followers(&source.server, Duration::from_millis(50), &|| ());
     assert_eq!(behind, [format!("standby:{:016x}", standby.server.engine().timeline().0)]);
 }
+
+#[test]
+fn an_index_that_does_not_fit_on_the_standby_is_warned_of() {
+    let (source, standby, _) = pair("FT.CREATE i SCHEMA t TAG", "PING");
+    let engine = standby.server.engine();
+    let budget = engine.max_memory();
+    engine.set_max_memory(256 << 10);
+    let tags = String::from_iter((0..5000).map(|n| format!("{n:040},")));
+    pass(&source, &standby, &format!("HSET h t {tags}"));
+    standby.until(|it| it.marked.warning.contains("indexes do not fit"));
+    engine.set_max_memory(budget);
+    pass(&source, &standby, "FT.DROPINDEX i");
+    standby.until(|it| it.marked.warning.is_empty());
+}

@@ -3,6 +3,7 @@
 mod copies;
 mod followers;
 mod operator;
+mod reads;
 mod scripted;
 mod switchover;
 mod values;

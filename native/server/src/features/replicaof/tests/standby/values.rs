@@ -29,6 +29,16 @@ fn sparse_bitmaps_stay_small_in_the_snapshot_and_in_the_stream() {
 }
 
 #[test]
+fn debug_reload_keeps_a_sparse_bitmap_small() {
+    let (source, standby, _) = pair("SETBIT a 80000000 1; SETBIT a 7 1", "PING");
+    pass(&source, &standby, "DEBUG RELOAD");
+    for rig in [source, standby] {
+        assert_eq!(rig.run("GETBIT a 7"), ":1\r\n");
+        assert!(rig.server.engine().stats().data_bytes < 100_000);
+    }
+}
+
+#[test]
 fn a_large_stream_keeps_a_pending_entry_that_was_trimmed() {
     let adds: String = (1..=40).map(|id| format!("XADD x {id}{}; ", numbers(10))).collect();
     let (source, standby, _) = pair(
@@ -108,7 +118,6 @@ fn reading_a_standby_writes_nothing_and_a_count_keeps_growing() {
         "PFCOUNT p; EVAL return(redis.call('PFCOUNT','p')) 0; TDIGEST.QUANTILE t 0.5",
     );
     succeed(&standby, "TDIGEST.CDF t 1; TDIGEST.INFO t; HGETALL h; XREAD STREAMS x 0; TOUCH p");
-    assert_eq!(standby.run("DEBUG POPULATE 1"), READ_ONLY);
     assert_eq!(standby.server.engine().written(), written);
     address.lead_to(&source);
     standby.run(RESUME);
