@@ -81,8 +81,54 @@ def test_a_cut_back_to_redis_outlasts_a_crash(
     assert tool(store, "switchover", store.port, replica.port)[0] == 0
 
 
+def test_a_cut_back_is_refused_before_the_fence_if_redis_could_not_take_the_writes(
+    server: Servers, redis: Callable[..., Process]
+) -> None:
+    store = server(serve_replicas="on").launch()
+    replica = redis().launch()
+    store.connect()
+    attach(replica, store.port)
+    for command, bad, good, cause in [
+        ("CONFIG SET maxmemory", 1000, 0, "exceeds its maxmemory"),
+        ("CONFIG SET min-replicas-to-write", 1, 0, "would refuse writes"),
+        ("ACL SETUSER default", "-replicaof", "+replicaof", "does not allow REPLICAOF"),
+    ]:
+        replica.client()(*command.split(), bad)
+        for options in ([], ["--dry-run"]):
+            status, text = tool(store, "switchover", store.port, replica.port, *options)
+            assert status == 2 and cause in text
+        replica.client()(*command.split(), good)
+        store.client()("INCR", "n")
+
+
+def test_a_repeated_cut_back_succeeds_only_if_redis_had_the_last_write(
+    server: Servers, redis: Callable[..., Process]
+) -> None:
+    store = server(serve_replicas="on").launch()
+    replica = redis().launch()
+    client = store.connect()
+    attach(replica, store.port)
+    switchover = ("switchover", store.port, replica.port)
+    name = f"redis:{HOST}:{replica.port}"
+    client("FERRICSTORE.FOLLOW", "SWITCH", "FENCE", name, HOST, replica.port)
+    replica.client()("REPLICAOF", "NO", "ONE")
+    info = replica.client().info("replication")
+    history, end = info["master_replid2"], int(info["second_repl_offset"])
+    for progress, expected in [("0", 2), (f"{history}.{end}", 2), (f"{history}.{end - 1}", 0)]:
+        client("FERRICSTORE.FOLLOW", "SWITCH", "SEAL", name, progress)
+        assert tool(store, *switchover)[0] == expected
+
+    # It restarts with a configuration that was not rewritten.
+    replica.client()("REPLICAOF", HOST, store.port)
+    status, text = tool(store, *switchover)
+    assert status == 2 and "a replica again" in text and "REPLICAOF NO ONE" in text
+    replica.client()("REPLICAOF", "NO", "ONE")
+    assert tool(store, *switchover)[0] == 0
+
+
 def test_an_incomplete_copy_is_incomplete_to_every_tool(server: Servers, tmp_path: Path) -> None:
-    store = server(health_port=free_port()).launch()
+    archive = tmp_path / "archive"
+    store = server(health_port=free_port(), archive=archive).launch()
     client = store.connect()
     client("SET", "own", 1)
     with socket.create_server((HOST, 0)) as listener:

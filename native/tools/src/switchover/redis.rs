@@ -1,4 +1,7 @@
 //! A switchover to a Redis or Valkey replica: the cut-back of a trial.
+//!
+//! Redis stores nothing of it, so the start of the source's ticket records the progress: 0, then the
+//! replication ID and offset at which Redis had the last write, and then [`PROMOTED`].
 
 use super::side::{Fields, Side};
 use super::{MAX_LAG_MS, Switchover, say};
@@ -15,15 +18,23 @@ const SETTINGS: [&str; 6] = [
     "timeout",
 ];
 
+const PROMOTED: &str = "promoted";
+
 pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
     let successor = format!("redis:{}", run.options.follow.source);
     run.check_source(source, &successor)?;
-    if run.b.info()?.get("role") == "master" {
+    let progress = source.get("ticket").split('-').next().unwrap_or_default();
+    let replica = run.b.info()?;
+    if replica.get("role") == "master" {
         if !std::mem::take(&mut run.may_be_fenced) {
             return Err(format!("{} is not a replica", run.b).into());
+        } else if progress != PROMOTED && !is_promoted_at(&replica, progress) {
+            return Err(undecided(run, "is a master, but may lack the last writes").into());
         }
         say(&format!("{} accepts writes already.", run.b));
-        return if run.options.is_dry_run { Ok(()) } else { finish(run) };
+        return if run.options.is_dry_run { Ok(()) } else { finish(run, &successor) };
+    } else if progress == PROMOTED && link(run)?.0.is_empty() {
+        return Err(undecided(run, "has taken over, but is a replica again").into());
     }
     let is_current = |link: Fields| {
         link.get("state") == "online"
@@ -40,23 +51,72 @@ pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
     }
     let differences = differences(run)?;
     run.report(differences)?;
+    check_promotion(&mut run.b)?;
     if run.options.is_dry_run {
         return Ok(());
     }
     let promote = |run: &mut Switchover, ticket: &str| {
-        if link(run)?.get("ticket") != ticket {
+        let link = link(run)?;
+        if link.get("ticket") != ticket {
             return Ok(false);
         }
+        run.a.step(&["SEAL", &successor, &format!("{}.{}", link.get("id"), link.get("offset"))])?;
         run.b.ask(&["REPLICAOF", "NO", "ONE"]).map(|_| true)
     };
     // Nothing can withdraw a REPLICAOF NO ONE that an earlier run may have on its way.
     let withdraw = |run: &mut Switchover| match !was_fenced && run.b.info()?.get("role") != "master"
     {
         true => Ok(()),
-        false => Err(format!("{} has not confirmed the last write in time", run.b).into()),
+        false => Err(undecided(run, "has not confirmed the last write in time").into()),
     };
     run.hand_over([&successor, "0"], &promote, &withdraw)?;
-    finish(run)
+    finish(run, &successor)
+}
+
+/// Whether a master was a replica up to this replication ID and offset.
+fn is_promoted_at(master: &Fields, progress: &str) -> bool {
+    let Some((id, offset)) = progress.split_once('.') else { return false };
+    let next = master.get("second_repl_offset").parse::<u64>().ok();
+    master.get("master_replid2") == id && next > offset.parse().ok()
+}
+
+/// The error when either server may have writes that the other lacks.
+fn undecided(run: &mut Switchover, state: &str) -> String {
+    run.may_be_fenced = false;
+    let Switchover { a, b, .. } = run;
+    format!(
+        "{b} {state}, and {a} stays fenced. If {b} is still catching up, run this again. \
+         Otherwise compare them with `verify`, and keep the data of one:\n  \
+         {b}: send it REPLICAOF NO ONE and CONFIG REWRITE\n  \
+         {a}: keep clients away from {b}, and send {a} FERRICSTORE.FOLLOW STOP FORCE"
+    )
+}
+
+/// Refuses a replica that cannot be promoted, or would then evict keys or refuse writes.
+fn check_promotion(side: &mut Side) -> Outcome<()> {
+    // Redis checks the command's name and the user's rights before it rejects the port.
+    if let Err(why) = side.call(&["REPLICAOF", "", "none"])?
+        && (why.starts_with("NOPERM") || why.starts_with("ERR unknown"))
+    {
+        return Err(format!("{side} does not allow REPLICAOF: {why}").into());
+    }
+    let mut fields = Fields::split(text(&side.ask(&["INFO"])?).lines(), ':');
+    // The report has already said so if the settings cannot be read.
+    if let Ok(settings) = side.call(&["CONFIG", "GET", "min-replicas-*"])? {
+        fields.0.extend(Fields::of_map(&settings).0);
+    }
+    let number = |name| fields.get(name).parse::<u64>().unwrap_or(0);
+    let used = number("used_memory").saturating_sub(number("mem_not_counted_for_evict"));
+    if (1..used).contains(&number("maxmemory")) {
+        let effect = "so it would evict keys or refuse writes; raise that";
+        Err(format!("{side} uses {used} bytes, which exceeds its maxmemory, {effect}").into())
+    } else if number("min-replicas-max-lag") != 0
+        && number("min-replicas-to-write") > number("connected_slaves")
+    {
+        Err(format!("{side} would refuse writes; lower its min-replicas-to-write").into())
+    } else {
+        Ok(())
+    }
 }
 
 /// The line of A's INFO about B. Unlike its address, its replication ID is its own.
@@ -68,12 +128,15 @@ fn link(run: &mut Switchover) -> Outcome<Fields> {
     Ok(links.find(|it| is_up && it.get("id") == replica.get("master_replid")).unwrap_or_default())
 }
 
-fn finish(run: &mut Switchover) -> Outcome<()> {
+fn finish(run: &mut Switchover, successor: &str) -> Outcome<()> {
     if let Err(why) = run.b.call(&["CONFIG", "REWRITE"])? {
         say(&format!(
             "Make sure that {} does not restart as a replica. CONFIG REWRITE: {why}",
             run.b
         ));
+    }
+    if let Err(why) = run.a.step(&["SEAL", successor, PROMOTED]) {
+        say(&format!("The switchover is complete, but that cannot be stored: {why}"));
     }
     say(&format!("{} keeps its data, and stays read-only.", run.a));
     Ok(())
