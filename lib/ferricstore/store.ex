@@ -28,7 +28,7 @@ defmodule FerricStore.Store do
   @typedoc """
   The state of a store. A `:paused` store refuses writes until a condition such as a full disk
   clears, and then resumes. A `:failed` store refuses them until it is reopened. Both serve reads.
-  An `:incomplete` store is in the middle of a full sync, and lacks some of its source's data.
+  An `:incomplete` store is in the middle of a full sync, or is empty and waits for its first.
   """
   @type status ::
           :running
@@ -556,6 +556,7 @@ defmodule FerricStore.Store do
   defp engine_status(stats) do
     cond do
       {"partial", 1} in stats.migration -> :incomplete
+      {"complete", 0} in stats.migration and stats.keys == 0 -> :incomplete
       stats.state == :paused -> {:paused, stats.paused}
       true -> :running
     end

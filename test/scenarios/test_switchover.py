@@ -6,6 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from archive.servers import wait_for_archive
 from migration.balancer import Balancer
 from support import HOST, TIMEOUT_S, Process, Refused, Server, free_port, wait_until
 
@@ -148,10 +149,28 @@ def test_an_incomplete_copy_is_incomplete_to_every_tool(server: Servers, tmp_pat
     expect_incomplete("health")
     expect_incomplete("doctor")
     expect_incomplete("verify", "--allow-same", store.port, store.port)
+    wait_for_archive(client)
     store.stop()
+    assert "incomplete" in tool(store, "stat", store.directory)[1]
+    expect_incomplete("restore", archive, tmp_path / "restored")
+    expect_incomplete("restore", "--verify", archive, tmp_path / "verified")
     expect_incomplete("check", store.directory)
     expect_incomplete("salvage", store.directory, tmp_path / "salvaged")
     client = store.launch().connect()
     client("FERRICSTORE.FOLLOW", "ROLLBACK")
     assert client("KEYS", "*") == ["own"]
     assert tool(store, "health")[0] == 0
+    wait_for_archive(client)
+    assert tool(store, "restore", "--verify", archive, tmp_path / "complete")[0] == 0
+
+
+def test_an_empty_standby_is_incomplete_until_its_first_copy(server: Servers) -> None:
+    source, standby = (server(serve_replicas="on").launch() for _ in range(2))
+    source.connect()
+    standby.connect()("REPLICAOF", HOST, free_port())
+    status, text = tool(standby, "health")
+    assert status != 0 and "incomplete" in text
+    standby.stop()
+    assert tool(standby, "check", standby.directory)[0] == 1
+    attach(standby.launch(), source.port)
+    assert tool(standby, "health")[0] == 0

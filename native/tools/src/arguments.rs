@@ -43,8 +43,9 @@ pub(crate) const STAT: &str = "\
 stat [--json] [--progress] DIR
 
 Summarizes the store in DIR from its file headers, without verifying them: segments, records and
-their sizes, the newest checkpoint, and how much log the next start will replay. Takes no lock and
-writes nothing, so the numbers may be inconsistent while a server is running.
+their sizes, the newest checkpoint, and how much log the next start will replay. Holds no lock and
+writes nothing, so the numbers may be inconsistent while a server is running. Of a stopped store it
+also loads the index, to report an incomplete full sync.
 
     --json          print one JSON object
     --progress      show progress on the standard error even if it is not a terminal

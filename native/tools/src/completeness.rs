@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use ferric_engine::Options;
-use ferric_engine::io::PosixIo;
+use ferric_engine::io::{Io, PosixIo};
+use ferric_engine::{Options, ReadOnlyStore};
 use ferric_server::export::is_incomplete_copy;
 use ferric_server::machine::{shards, threads};
 
@@ -13,12 +13,23 @@ const INCOMPLETE: &str = "the data is incomplete, because a full sync has not fi
 
 /// Returns false, and adds a note, if the stopped store is in the middle of a full sync.
 pub(crate) fn check(dir: &Path, notes: &mut Vec<String>) -> bool {
-    let mut options = Options::new(dir, Arc::new(PosixIo));
-    options.shards = shards::default_shards(threads::for_setting(0));
-    let is_incomplete = is_incomplete_copy(options).unwrap_or_else(|error| {
-        notes.push(format!("cannot tell whether a full sync is unfinished: {error}"));
-        false
-    });
+    let is_incomplete =
+        is_incomplete_copy(options(dir, Arc::new(PosixIo))).unwrap_or_else(|error| {
+            notes.push(format!("cannot tell whether a full sync is unfinished: {error}"));
+            false
+        });
     notes.extend(is_incomplete.then(|| INCOMPLETE.into()));
     !is_incomplete
+}
+
+/// The note for `stat`. A running store gets none, because a second index may not fit in memory.
+pub(crate) fn note(dir: &Path) -> Option<String> {
+    let options = options(dir, ReadOnlyStore::without_lock(Arc::new(PosixIo)));
+    is_incomplete_copy(options).ok()?.then(|| INCOMPLETE.into())
+}
+
+fn options(dir: &Path, io: Arc<dyn Io>) -> Options {
+    let mut options = Options::new(dir, io);
+    options.shards = shards::default_shards(threads::for_setting(0));
+    options
 }

@@ -149,6 +149,7 @@ fn run(command: &Command) -> Result<u8, OpenError> {
             let mut report = stat(&dir, &mut settings)?;
             companions::note_unknown_files(&report.others, &mut report.notes);
             report.notes.extend(group);
+            report.notes.extend(completeness::note(&dir));
             let text = if command.json { json::stat(&report) } else { text_report::stat(&report) };
             Ok(print(&text, EXIT_OK))
         }

@@ -8,6 +8,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::arguments::parse_i64_or_fault;
+use ferric_engine::Access;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
@@ -17,6 +18,7 @@ use crate::features::export::send;
 use crate::features::export::transfer::Destination;
 use crate::features::export::transfer::start_export;
 use crate::features::export::{Flavor, Request, Target};
+use crate::features::replicaof::snapshot::content_counts;
 use crate::features::replicaof::status::migration_status;
 use crate::features::replicas::{self, Begin};
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
@@ -221,7 +223,7 @@ fn export_to_file(ctx: &mut Context<'_, '_>, request: Request, path: &[u8]) -> O
     let transfer = match session.running.export.take() {
         Some(transfer) => transfer,
         None => {
-            refuse_partial_copy(ctx.caller.server)?;
+            refuse_partial_copy(ctx.caller.server, ctx.access)?;
             let destination = Destination::File(OsStr::from_bytes(path).into());
             start_export(ctx.caller.server, request, destination).map_err(|it| it.reply())?
         }
@@ -241,13 +243,12 @@ fn export_to_file(ctx: &mut Context<'_, '_>, request: Request, path: &[u8]) -> O
 }
 
 /// Refuses during a migration's full sync: the file would look complete but lack data.
-pub(crate) fn refuse_partial_copy(server: &Server) -> Outcome {
-    match migration_status(server) {
-        Some(status) if status.is_partial() => {
-            Err(Fault::error("NOMASTERLINK the full sync of the live migration is incomplete"))
-        }
-        _ => Ok(()),
+pub(crate) fn refuse_partial_copy(server: &Server, access: &mut Access<'_>) -> Outcome {
+    let Some(status) = migration_status(server) else { return Ok(()) };
+    if standby::is_incomplete(&status.position, content_counts(server, access)? == (0, 0)) {
+        return Err(Fault::error("NOMASTERLINK the full sync of the live migration is incomplete"));
     }
+    Ok(())
 }
 
 fn start_stream(
@@ -256,7 +257,7 @@ fn start_stream(
     destination: Destination,
     framing: Framing,
 ) -> Outcome {
-    refuse_partial_copy(ctx.caller.server)?;
+    refuse_partial_copy(ctx.caller.server, ctx.access)?;
     let session = &mut *ctx.caller.session;
     require_connection(session)?;
     let transfer =

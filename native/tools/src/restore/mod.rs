@@ -48,8 +48,8 @@ it restores the latest state of the archive's owner. A server may be archiving m
                      Only a restore to DIR shows that a whole group is missing
     --progress       show progress on the standard error even if it is not a terminal
 
-Exit status: 0 = done, 1 = --verify has found damage or an incomplete full sync, or DIR lacks
-groups, 2 = nothing was restored or checked.
+Exit status: 0 = done, 1 = --verify has found damage, or DIR lacks groups or has an incomplete
+full sync, 2 = nothing was restored or checked.
 ";
 
 /// The memory budget for opening the restored store. Its index may exceed that.
@@ -252,7 +252,7 @@ fn execute_one(
         "A server on it leaves the archive to its owner. If it replaces that one, run \
          {TAKE_OVER_COMMAND} on it\n"
     );
-    let status = print(&text, EXIT_OK);
+    let status = print(&text, if summary.is_incomplete { EXIT_PROBLEM } else { EXIT_OK });
     if !options.verifies {
         return Ok((status, Some(summary)));
     }
@@ -261,7 +261,7 @@ fn execute_one(
     settings.progress = Box::new(|progress| display.show(progress));
     let mut report = tools::check(dir, &mut settings)?;
     crate::companions::verify(&mut report);
-    let is_whole = report.is_intact() && crate::completeness::check(dir, &mut report.notes);
+    let is_whole = report.is_intact() && !summary.is_incomplete;
     let status = if is_whole { EXIT_OK } else { EXIT_PROBLEM };
     Ok((print(&text_report::check(&report), status), Some(summary)))
 }

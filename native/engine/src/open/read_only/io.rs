@@ -9,7 +9,14 @@ use std::sync::Arc;
 
 use ferric_io::{BatchReader, Descriptors, File, Io, LockGuard, Mapping, OpenMode};
 
-pub(super) struct ReadOnlyIo(pub Arc<dyn Io>);
+pub(super) struct ReadOnlyIo(pub Arc<dyn Io>, pub Locking);
+
+#[derive(PartialEq, Eq)]
+pub(super) enum Locking {
+    Hold,
+    /// Only checks that the lock is free.
+    Probe,
+}
 
 /// A file that was opened for writing, or `None` for one that was to be created.
 struct ReadOnlyFile(Option<Arc<dyn File>>);
@@ -64,6 +71,7 @@ impl Io for ReadOnlyIo {
             {
                 Ok(Box::new(NoLock))
             }
+            Ok(_) if self.1 == Locking::Probe => Ok(Box::new(NoLock)),
             locked => locked,
         }
     }

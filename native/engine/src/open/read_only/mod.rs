@@ -58,12 +58,18 @@ impl ReadOnlyStore {
         crate::features::history::refuse_unfinished_restore(&*options.io, &options.dir)?;
         let manifest = options.dir.join(MANIFEST_FILE);
         options.io.open(&manifest, OpenMode::Read).map_err(OpenError::io("open", &manifest))?;
-        options.io = Arc::new(io::ReadOnlyIo(options.io));
+        options.io = Arc::new(io::ReadOnlyIo(options.io, io::Locking::Hold));
         (options.is_read_only, options.writes_zeros) = (true, false);
         let budget = options.max_memory;
         let store = ReadOnlyStore { engine: Engine::open(options)? };
         store.engine.set_max_memory(budget.saturating_add(store.engine.stats().index_bytes));
         Ok(store)
+    }
+
+    /// Wraps a file system, so that a store opened on it does not keep a server from starting. Its
+    /// reads may fail once one has.
+    pub fn without_lock(io: Arc<dyn ferric_io::Io>) -> Arc<dyn ferric_io::Io> {
+        Arc::new(io::ReadOnlyIo(io, io::Locking::Probe))
     }
 
     /// The engine, for reading single keys. It refuses writes.

@@ -25,6 +25,7 @@ use crate::node::context::Fault;
 use crate::node::once;
 use crate::node::server::Server;
 use crate::state::acl::{DatabaseScope, tokens};
+use crate::state::replicaof::records::{Data, Position};
 use crate::state::replicas::history::Succession;
 use crate::state::search::definitions;
 
@@ -63,6 +64,12 @@ pub fn copied_users(server: &Server) -> Result<Users, Fault> {
             _ => Users::new(),
         })
     })
+}
+
+/// Whether a full sync has changed the data and not finished, or has yet to fill an empty store.
+pub fn is_incomplete(position: &Position, is_empty: bool) -> bool {
+    let follows = position.id != 0 && position.handover.is_none();
+    position.data.is_partial() || follows && position.data == Data::Own && is_empty
 }
 
 /// Whether a standby has a copy of this reserved key. The others describe one store.

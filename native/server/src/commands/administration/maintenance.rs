@@ -69,7 +69,7 @@ fn backup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let group = routes.record.id();
     let mut path = PathBuf::from(path);
     if ctx.caller.session.job().is_none() {
-        refuse_partial_copy(server)?;
+        refuse_partial_copy(server, ctx.access)?;
         // Restored, such a record would lead to the original cluster's new group.
         if routes.record.split.as_ref().is_some_and(|it| matches!(it.phase, Phase::HandedOver(_))) {
             return Err(format!("TRYAGAIN group {group} is finishing a split").into());

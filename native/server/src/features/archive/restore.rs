@@ -25,8 +25,10 @@ use ferric_sharding::{Record, SlotSet};
 
 use crate::base::machine::budget;
 use crate::node::file_copies::stored_files;
+use crate::node::standby::is_incomplete;
 use crate::state::acl::File;
 use crate::state::groups::{listing, stored};
+use crate::state::replicaof::records::stored_position;
 use crate::state::sidecars;
 
 /// The marker of a restore that has not finished.
@@ -52,6 +54,8 @@ pub struct Summary {
     pub remote_bytes: u64,
     /// The store's group. It has all slots, unless its cluster had been split.
     pub group: Record,
+    /// The store had only a part of its source's data at that point.
+    pub is_incomplete: bool,
 }
 
 impl Display for Summary {
@@ -62,6 +66,12 @@ impl Display for Summary {
         write!(out, "restored {keys} keys to {dir}: frame {frame} of {time}, timeline {timeline}")?;
         if self.group.slots != SlotSet::all() {
             write!(out, "\n{}", listing::describe(self.group.id, &self.group.slots))?;
+        }
+        if self.is_incomplete {
+            out.write_str(
+                "\nthe data is incomplete, because a full sync had not finished; restore an \
+                 earlier time, or start the server and run FERRICSTORE.FOLLOW RESUME",
+            )?;
         }
         notes.iter().try_for_each(|note| write!(out, "\n{note}"))
     }
@@ -168,6 +178,7 @@ fn finish(mut options: Options, restored: Restored) -> Outcome<Summary> {
     let (stats, recovered) = (engine.stats(), engine.committed().frame - 1);
     let (keys, remote_bytes) = (stats.keys, stats.cloud.map_or(0, |cloud| cloud.remote_bytes));
     let (files, record) = (stored_files(&engine), forget_split(&engine));
+    let position = stored_position(&engine, engine.clock_ms());
     let (sender, checkpointed) = mpsc::channel();
     engine.checkpoint(Box::new(move |outcome| drop(sender.send(outcome))));
     let checkpointed = recv(&checkpointed)?;
@@ -177,6 +188,8 @@ fn finish(mut options: Options, restored: Restored) -> Outcome<Summary> {
     }
     checkpointed?;
     let (mut files, record) = (files?, record?);
+    // The server reports a corrupt position, which must not keep the data from being restored.
+    let is_incomplete = position.ok().flatten().is_some_and(|it| is_incomplete(&it, keys == 0));
     if record.is_sharded() {
         files.push((sidecars::GROUP_LIST, listing::text(record.id, &record.slots, &[])));
     }
@@ -189,7 +202,7 @@ fn finish(mut options: Options, restored: Restored) -> Outcome<Summary> {
     // A copy without the users would otherwise start without a password.
     record_backup_files(&**io, &dir, &[sidecars::USERS, sidecars::SETTINGS])?;
     remove_timeline(&**io, &dir)?;
-    Ok(Summary { restored, dir, keys, remote_bytes, group: record })
+    Ok(Summary { restored, dir, keys, remote_bytes, group: record, is_incomplete })
 }
 
 /// Gives a restored store another record. `options` name its directory and its cloud tier.

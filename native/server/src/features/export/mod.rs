@@ -76,7 +76,7 @@ pub fn export_directory(
 /// # Errors
 /// It cannot be read.
 pub fn is_incomplete_copy(options: Options) -> Result<bool, Error> {
-    Ok(open_directory(options)?.position()?.data.is_partial())
+    open_directory(options)?.is_incomplete()
 }
 
 type WriteSnapshot = Box<dyn FnOnce(PipeWriter) -> Result<(), String> + Send>;

@@ -56,7 +56,7 @@ impl Source {
     ) -> Result<Summary, Error> {
         let (engine, now_ms, target) = (self.store.engine(), self.now_ms, request.target);
         // A server checks this too, but before it has caught up and made its copy.
-        if self.position()?.data.is_partial() {
+        if self.is_incomplete()? {
             return Err(Error::failed(
                 "the full sync of the live migration is incomplete; let the server finish it, or \
                  keep the incomplete data with FERRICSTORE.FOLLOW STOP FORCE",
@@ -106,6 +106,11 @@ impl Source {
     pub(super) fn position(&self) -> Result<Position, Error> {
         let unknown = |why| Error::Failed(format!("cannot read the migration's state: {why:?}"));
         Ok(stored_position(self.store.engine(), self.now_ms).map_err(unknown)?.unwrap_or_default())
+    }
+
+    pub(super) fn is_incomplete(&self) -> Result<bool, Error> {
+        let is_empty = self.store.engine().stats().keys == 0 && self.libraries()?.is_empty();
+        Ok(crate::node::standby::is_incomplete(&self.position()?, is_empty))
     }
 
     fn libraries(&self) -> Result<Vec<Vec<u8>>, Error> {

@@ -137,3 +137,12 @@ fn consent_applies_only_to_the_store_that_has_caused_the_stop() {
     standby.run(RESYNC);
     wait_until!(standby.run("DBSIZE") == ":0\r\n");
 }
+
+#[test]
+fn only_a_store_with_data_of_its_own_has_a_backup_before_its_first_copy() {
+    let rig = Rig::new();
+    rig.follow(START, "");
+    assert!(rig.run("FERRICSTORE.BACKUP /backup").contains("incomplete"));
+    rig.follow(&format!("{FORCE}, SET own 1, {START}"), "REPLACE");
+    assert_eq!(rig.run("FERRICSTORE.BACKUP /backup"), OK);
+}
