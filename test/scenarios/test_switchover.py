@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from archive.servers import wait_for_archive
 from migration.balancer import Balancer
-from support import HOST, TIMEOUT_S, Process, Refused, Server, free_port, wait_until
+from support import HOST, TIMEOUT_S, Process, Refused, Server, form_cluster, free_port, wait_until
 
 Servers = Callable[..., Server]
 
@@ -174,3 +174,17 @@ def test_an_empty_standby_is_incomplete_until_its_first_copy(server: Servers) ->
     assert tool(standby, "check", standby.directory)[0] == 1
     attach(standby.launch(), source.port)
     assert tool(standby, "health")[0] == 0
+
+
+def test_a_standby_without_a_majority_reports_that_it_falls_behind(server: Servers) -> None:
+    source = server(serve_replicas="on").launch()
+    nodes = [it.launch() for it in form_cluster([server() for _ in range(3)])]
+    source.connect()
+    attach(nodes[0], source.port)
+    client = nodes[0].client()
+    for node in nodes[1:]:
+        node.kill()
+    wait_until("it knows", lambda: "no leader" in client.info("replication")["migration_error"])
+    assert client.info("replication")["master_link_status"] == "down"
+    status, text = tool(nodes[0], "doctor")
+    assert status != 0 and "falling behind" in text

@@ -10,11 +10,17 @@ use crate::import::follow::Status;
 use crate::{Outcome, variables};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
+const FALLING_BEHIND: &str = "The data is falling behind. See docs/guides/live-migration.md.";
 
 /// `env` has the server's own settings. There is no finding if logging in with them fails.
 pub(super) fn examine(env: &Environment) -> Option<Vec<Finding>> {
     let (status, info) = ask(env).ok()??;
-    Some(status.iter().map(of_source).chain(info.lines().filter_map(of_followers)).collect())
+    let source = status.as_ref().map(of_source).or_else(|| {
+        let error = info.lines().find_map(|it| it.strip_prefix("migration_error:"))?;
+        let found = if error.is_empty() { "its status is unknown" } else { error };
+        Some(Finding::new("migration", found).problem(FALLING_BEHIND))
+    });
+    Some(source.into_iter().chain(info.lines().filter_map(of_followers)).collect())
 }
 
 /// The finding for a line of INFO.
@@ -40,7 +46,7 @@ fn of_source(status: &Status) -> Finding {
     if status.number("partial") != 0 {
         finding.problem("The data is incomplete until the full sync has finished.")
     } else if status.text("state") == "stopped" || !status.text("error").is_empty() {
-        finding.problem("The data is falling behind. See docs/guides/live-migration.md.")
+        finding.problem(FALLING_BEHIND)
     } else if status.number("exceeds_maxmemory") != 0 {
         finding.problem("The data exceeds maxmemory. Raise that before the takeover.")
     } else if !status.text("warning").is_empty() {
@@ -67,5 +73,6 @@ fn ask(env: &Environment) -> Outcome<Option<(Option<Status>, String)>> {
     let own = groups::list(&mut connection)?.into_iter().find(|group| group.is_own);
     own.map_or(Ok(()), |group| group.choose(&mut connection))?;
     let info = text(&connection.ask(&["INFO", "replication"])?).into();
-    Ok(Some((Status::ask(&mut connection)?, info)))
+    // Unlike INFO, this needs a leader.
+    Ok(Some((Status::ask(&mut connection).unwrap_or(None), info)))
 }

@@ -54,6 +54,11 @@ pub fn migration_status(server: &Server) -> Option<Status> {
     if let Some(connection) = &view.connection {
         (position.lag_bytes, position.lag_ms) = connection.spool.lag();
     }
+    // The stored state is that of the last leader.
+    if position.link != Link::Stopped && !server.node.gates.knows_leader() {
+        position.link = Link::Connecting;
+        position.error = "this node has no leader".into();
+    }
     let is_measured = match position.is_standby {
         true => position.marked.current_at_ms != 0,
         false => matches!(position.link, Link::Streaming | Link::Waiting),
