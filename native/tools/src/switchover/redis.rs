@@ -18,6 +18,8 @@ const SETTINGS: [&str; 6] = [
     "timeout",
 ];
 
+/// As for the promotion of a standby.
+const MAX_CLOCK_AHEAD_US: u64 = 60_000_000;
 const PROMOTED: &str = "promoted";
 
 pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
@@ -52,6 +54,11 @@ pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
     let differences = differences(run)?;
     run.report(differences)?;
     check_promotion(&mut run.b)?;
+    let [a, b] = [&mut run.a, &mut run.b].map(|it| it.ask(&["INFO", "server"]));
+    if is_clock_ahead(&text(&b?), &text(&a?)) {
+        let effect = "so keys would expire early; correct the clocks";
+        return Err(format!("the clock of {} is over a minute ahead, {effect}", run.b).into());
+    }
     if run.options.is_dry_run {
         return Ok(());
     }
@@ -78,6 +85,12 @@ fn is_promoted_at(master: &Fields, progress: &str) -> bool {
     let Some((id, offset)) = progress.split_once('.') else { return false };
     let next = master.get("second_repl_offset").parse::<u64>().ok();
     master.get("master_replid2") == id && next > offset.parse().ok()
+}
+
+/// Compares the clocks in two replies to INFO.
+fn is_clock_ahead(replica: &str, source: &str) -> bool {
+    let time = |info: &str| Fields::split(info.lines(), ':').get("server_time_usec").parse::<u64>();
+    matches!((time(replica), time(source)), (Ok(b), Ok(a)) if b > a + MAX_CLOCK_AHEAD_US)
 }
 
 /// The error when either server may have writes that the other lacks.
@@ -192,4 +205,16 @@ fn indexes(side: &mut Side) -> Outcome<Result<Fields, String>> {
             Fields(items(&it).iter().map(|name| (text(name).into(), String::new())).collect())
         }),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_clock_that_is_over_a_minute_ahead_prevents_a_cut_back() {
+        let info = |seconds| format!("# Server\r\nserver_time_usec:{seconds}000000\r\n");
+        let verdicts = [1, 160, 161].map(|it| is_clock_ahead(&info(it), &info(100)));
+        assert_eq!(verdicts, [false, false, true]);
+    }
 }
