@@ -64,6 +64,34 @@ def test_a_switchover_is_tried_cancelled_finished_and_repeated(server: Servers) 
     assert old.client().info()["migration_full_syncs"] == "0"
 
 
+def test_a_refused_switchover_does_not_advise_a_forced_promotion(server: Servers) -> None:
+    old, new = (server(serve_replicas="on").launch() for _ in range(2))
+    old.connect()("INCR", "n")
+    attach(new, old.port)
+    new.client()("CONFIG", "SET", "maxmemory", 1, "maxmemory-policy", "allkeys-lru")
+    wait_until("it knows", lambda: new.client().info()["migration_exceeds_maxmemory"] == "1")
+    status, text = tool(old, "switchover", old.port, new.port)
+    assert status == 2 and "exceeds maxmemory" in text and "FORCE" not in text
+
+
+def test_a_clean_restart_serves_a_replica_without_an_id_and_a_crash_does_not(
+    server: Servers, redis: Callable[..., Process]
+) -> None:
+    store = server(serve_replicas="on").launch()
+    replica = redis().launch()
+    store.connect()
+    attach(replica, store.port)
+    replica.kill()
+    for end, reply in [(store.stop, b"+FULLRESYNC"), (store.kill, b"-NOMASTERLINK")]:
+        store.client()("INCR", "n")
+        end()
+        client = store.launch().connect()
+        client("REPLCONF", "listening-port", replica.port)
+        with client.socket as link, link.makefile("rb") as lines:
+            link.sendall(b"PSYNC ? -1\r\n")
+            assert next(filter(bytes.strip, lines)).startswith(reply)
+
+
 def test_a_cut_back_to_redis_outlasts_a_crash(
     server: Servers, redis: Callable[..., Process]
 ) -> None:

@@ -15,7 +15,7 @@ pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
     }
     run.check_source(source, standby.get("name"))?;
     if !standby.get("obstacle").is_empty() {
-        return Err(format!("{}: {}", run.b, standby.get("obstacle")).into());
+        return Err(refusal(&run.b, standby.get("obstacle")).into());
     } else if standby.get("followed") != source.get("history") {
         return Err(format!("{} is not a standby of the data on {}", run.b, run.a).into());
     }
@@ -44,11 +44,19 @@ pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
     ])? {
         Ok(_) => Ok(true),
         Err(error) if error.starts_with("TRYAGAIN") => Ok(false),
-        Err(error) => Err(format!("{}: {error}", run.b).into()),
+        Err(error) => Err(refusal(&run.b, &error).into()),
     };
     let withdraw = |run: &mut Switchover| run.b.ask(&[COMMAND, "RESUME"]).map(drop);
     run.hand_over([standby.get("name"), standby.get("id")], &promote, &withdraw)?;
     await_reversal(run)
+}
+
+/// A promotion's refusal offers STOP FORCE, which here would leave both servers writable.
+fn refusal(standby: &Side, error: &str) -> String {
+    match error.split_once("; ").filter(|(_, remedy)| remedy.contains("STOP FORCE")) {
+        Some((cause, _)) => format!("{standby}: {cause}; correct that, and run this again"),
+        None => format!("{standby}: {error}"),
+    }
 }
 
 /// Continues where B accepts writes.

@@ -43,7 +43,7 @@ pub(crate) fn follow_successor(applier: &mut Applier<'_>, source: &Greeting) -> 
     if handover.ticket.is_empty() || !is_accepted {
         return Err(End::Broken(
             "this store is fenced, and its successor has not taken over from it yet; if \
-             `ferricstore switchover` has ended, run it again"
+             `ferricstore switchover` has ended, check its --follow, and run it again"
                 .into(),
         ));
     }
