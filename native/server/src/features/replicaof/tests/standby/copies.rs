@@ -84,16 +84,19 @@ fn the_lag_is_unknown_before_the_source_has_answered() {
 #[ignore = "slow"]
 fn a_copy_that_does_not_fit_beside_the_data_needs_discard() {
     let (source, standby, _) = pair("PING", "PING");
-    let value = "x".repeat(500_000);
-    (0..8).for_each(|n| pass(&source, &standby, &format!("SET {n} {value}")));
-    standby.disk.disk_full_after(2 << 20);
-    wait_until!(standby.server.engine().spare_disk_bytes() < 4_000_000);
+    // Besides its reserve, the disk holds the data once, but not twice.
+    standby.disk.disk_full_after(48 << 20);
+    let mut random = fastrand::Rng::with_seed(1);
+    let value = String::from_iter((0..500_000).map(|_| random.alphanumeric()));
+    (0..50).for_each(|n| pass(&source, &standby, &format!("SET {n} {value}")));
+    let engine = standby.server.engine();
+    wait_until!(engine.spare_disk_bytes() < engine.stats().data_bytes);
     standby.run(RESYNC);
     assert_stops(&standby, "cannot hold both");
     assert_eq!(standby.until(|_| true).data, Data::Copy);
-    succeed(&source, "FLUSHDB");
     succeed(&standby, "FERRICSTORE.FOLLOW RESUME DISCARD");
     pass(&source, &standby, "PING");
+    assert_eq!(standby.run("DBSIZE"), ":50\r\n");
     assert!(!standby.until(|_| true).may_discard);
 }
 
