@@ -125,6 +125,9 @@ impl Batch<'_> {
 
     fn try_waiter(&mut self, waiter: &Waiter, name: &[u8]) -> Served {
         match self.kind_of(waiter.db, name) {
+            Ok(Some(_)) if probe::is_broken("a writer cannot read its waiter's key") => {
+                return Served::Ended(WakeReason::Again);
+            }
             Ok(kind) if kind == Some(waiter.kind) || waiter.waits_on_group() => {}
             Ok(_) => return Served::StillBlocked,
             Err(_) => return Served::Ended(WakeReason::Again),

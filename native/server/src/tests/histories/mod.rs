@@ -132,6 +132,8 @@ fn simulate(seed: u64, fault: Option<(&'static str, Subject)>) -> Result<Marks, 
         }
         let other_keys = store.say("DBSIZE").parse::<usize>().expect("a count") - STRINGS;
         fault.into_iter().for_each(|(fault, _)| probe::set_broken(fault, true));
+        // Not a fault of the order: a key on disk has this effect, but is rarely one of the lists.
+        probe::set_broken("a writer cannot read its waiter's key", seed.is_multiple_of(3));
         let histories = run_clients(&store, &mut rng, fault.map(|(_, subject)| subject));
         let checked = model::check(&Rules { histories: &histories, has_events, other_keys });
         checked
