@@ -294,8 +294,10 @@ defmodule FerricStore.Embedded.Session do
   defp settle({_reply, _position, {:block, timeout}}, place, arguments),
     do: call_again(place, arguments, timeout)
 
-  # Without a reply, the command waits for those of other clients.
-  defp settle({nil, _position, {:sleep, milliseconds}}, {_, _, _, session} = place, arguments) do
+  # Without a reply, the command waits for those of other clients. A delayed login is repeated by
+  # its caller, which reports the delay.
+  defp settle({nil, _position, {:sleep, milliseconds}}, {_, _, _, session} = place, arguments)
+       when hd(arguments) != "AUTH" do
     Process.sleep(Deadline.limit(milliseconds))
     end_if_hung_up(session)
     if Deadline.passed?(), do: abandon(place), else: call(place, arguments)
