@@ -8,7 +8,16 @@ from pathlib import Path
 import pytest
 from archive.servers import wait_for_archive
 from migration.balancer import Balancer
-from support import HOST, TIMEOUT_S, Process, Refused, Server, form_cluster, free_port, wait_until
+from support import (
+    HOST,
+    TIMEOUT_S,
+    Process,
+    Refused,
+    Server,
+    form_cluster,
+    free_port,
+    wait_until,
+)
 
 Servers = Callable[..., Server]
 

@@ -1,7 +1,7 @@
 //! A switchover to a Redis or Valkey replica: the cut-back of a trial.
 //!
-//! Redis stores nothing of it, so the start of the source's ticket records the progress: 0, then the
-//! replication ID and offset at which Redis had the last write, and then [`PROMOTED`].
+//! Redis stores nothing of it, so the start of the source's ticket records the progress: 0, then
+//! the replication ID and offset at which Redis had the last write, and then [`PROMOTED`].
 
 use super::side::{Fields, Side};
 use super::{MAX_LAG_MS, Switchover, say};
