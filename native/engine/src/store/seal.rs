@@ -81,33 +81,20 @@ pub(crate) fn seal_corrupt(core: &Core, number: u64) {
     segments.set_summary(number, summary);
 }
 
-/// Replaces the corrupt or absent hint of a segment that was sealed with this `summary`. False if
-/// the segment is gone, or `provide` has no space for the bytes by which its file would grow.
-///
-/// A backup may share the file, so it is never shortened, and only bytes after its frames change.
+/// Replaces the corrupt hint of a segment that was sealed with this `summary`.
 ///
 /// # Errors
 /// The frames cannot be read as they were, or the hint cannot be written.
-pub(crate) fn rewrite_hint(
-    core: &Core,
-    number: u64,
-    summary: Summary,
-    provide: impl FnOnce(u64) -> bool,
-) -> std::io::Result<bool> {
+pub(crate) fn rewrite_hint(core: &Core, number: u64, summary: Summary) -> std::io::Result<()> {
     let (segments, log_id) = (&core.log.segments, core.storage.log_id());
     let start = segments.start(number);
-    let Some(place) = segments.on_disk(start) else { return Ok(false) };
+    let Some(place) = segments.on_disk(start) else { return Ok(()) };
     let (writer, frames) =
         list_records(segments, log_id, number, &*place.file, summary.end - start)?;
     if frames.end != summary.end {
         return Err(std::io::Error::other("its frames changed while the hint was rebuilt"));
     }
-    let (block, _) = writer.finish(log_id, start, frames);
-    let growth = (place.end + block.len() as u64).saturating_sub(place.file.len()?);
-    if growth > 0 && !provide(growth) {
-        return Ok(false);
-    }
-    write_in_chunks(&*place.file, &block, place.end).map(|()| true)
+    write_in_chunks(&*place.file, &writer.finish(log_id, start, frames).0, place.end)
 }
 
 /// The entries of a hint for the frames before the offset `end`, and which frames these are.

@@ -10,7 +10,7 @@ use ferric_engine::io::sim::SimIo;
 use ferric_engine::{BackupSummary, Durability, Engine, Options, Verifier, VerifyError};
 use ferric_test_support::{CapturedLog, Receive};
 
-use crate::common::disk::{RecordLocation, bytes, overwrite, records, replace};
+use crate::common::disk::{RecordLocation, bytes, overwrite, records};
 use crate::common::model::value;
 use crate::common::{eventually, get, options, put, simulated, wait};
 
@@ -218,38 +218,6 @@ fn a_corrupt_hint_checkpoint_or_list_is_written_again() {
         let report = ferric_engine::tools::check(Path::new("/store"), &mut settings);
         let report = report.expect("checked");
         assert_eq!((report.corruptions, report.others), (vec![], vec![]), "{prefix}");
-    }
-}
-
-#[test]
-fn a_start_rebuilds_a_truncated_or_absent_hint_and_a_linked_backup_stays_valid() {
-    let _simulation = simulated();
-    for prefix in ["/store/segment-", "/store/merged-"] {
-        for kept_bytes in [0, 20, 140] {
-            let (io, engine) = filled(u64::MAX);
-            if prefix.contains("merged") {
-                (0..KEYS).step_by(2).for_each(|n| _ = put(&engine, &name(n), b"").expect("put"));
-                merge(&engine).expect("compacted");
-            }
-            engine.close().expect("close");
-            let path = named(&io, prefix).remove(0);
-            let intact = bytes(&io, &path);
-            replace(&io, &path, &intact[..SEGMENT + kept_bytes]);
-            let engine =
-                Engine::open(Options { maintenance: false, ..settings(&io) }).expect("open");
-            backup(&engine);
-            engine.close().expect("close");
-            assert!(bytes(&io, &path).len() < intact.len());
-            let scrub_interval = Duration::ZERO;
-            let engine = Engine::open(Options { scrub_interval, ..settings(&io) }).expect("open");
-            eventually("the hint is rebuilt", || bytes(&io, &path) == intact);
-            engine.close().expect("close");
-            for dir in ["/store", "/backup"] {
-                let mut settings = ferric_engine::tools::Settings::new(Arc::new(io.clone()));
-                let report = ferric_engine::tools::check(Path::new(dir), &mut settings);
-                assert_eq!(report.expect("checked").corruptions, [], "{dir} {prefix}");
-            }
-        }
     }
 }
 

@@ -9,7 +9,7 @@ use ferric_io::{File, Mapping, OpenMode, Unreadable};
 use crate::format::address::{MERGED, Region};
 use crate::format::error::OpenError;
 use crate::format::record::frame::BLOCK;
-use crate::format::record::hint::{Frames, HintHeader, LEN as HINT_HEADER};
+use crate::format::record::hint::{Frames, HintHeader};
 use crate::format::record::segment_header::SegmentHeader;
 use crate::format::record::segments_file::{ListedSegment, SegmentsFile};
 use crate::format::record::summary::Summary;
@@ -33,8 +33,6 @@ pub(crate) struct SegmentFile {
     pub summary: Option<Summary>,
     /// It has a summary or a hint, and so takes no more frames.
     pub is_sealed: bool,
-    /// It has a summary, but its hint is absent, truncated or has a corrupt header.
-    pub lacks_hint: bool,
     /// From the hint, if that matches the segment list; otherwise zeros.
     frames: Frames,
     /// Offset and error message of the first unreadable block. Set by [`SegmentFile::map`].
@@ -258,8 +256,6 @@ fn open_segment(
     if summary.is_some_and(|listed| hint.is_some_and(|hint| hint.summary != listed)) {
         return Err(corrupt(0, "this segment does not match the segment list"));
     }
-    let body_bytes = len.saturating_sub(limit - start + HINT_HEADER as u64);
-    let lacks_hint = summary.is_some() && hint.is_none_or(|hint| hint.body_len > body_bytes);
     let len = len.min(limit - start);
     let frames = summary.and(hint).map(|hint| hint.frames).unwrap_or_default();
     let unreadable = OnceLock::new();
@@ -274,7 +270,6 @@ fn open_segment(
         len,
         summary,
         is_sealed,
-        lacks_hint,
         frames,
         unreadable,
     })

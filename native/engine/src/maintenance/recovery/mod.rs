@@ -38,7 +38,6 @@ use crate::format::version::Format;
 use crate::keyspace::cache::chunks::Chunks;
 use crate::keyspace::chains::HeapGauge;
 use crate::log::extent::is_unopened_backup;
-use crate::log::remote_file::RemoteFile;
 use crate::log::replication::LogEnd;
 use crate::log::settings::Durability;
 use crate::log::{Committer, Files, Log, Writer};
@@ -155,7 +154,6 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
         write_opening_frame(&mut committer)?;
         let discarded = load::discard_rejected(&files, &inventory, index.used.id);
         discarded.map_err(OpenError::io("discard a checkpoint in", &files.dir))?;
-        request_hints(&core, &inventory);
     }
     files.adopt_reserve().map_err(OpenError::io("list the reserve files in", &files.dir))?;
     let start = start(&core, &files, &inventory, index.used, &index.report, tail_segment);
@@ -192,12 +190,6 @@ fn repair(source: Source<'_>, found: &Found, upgrade: Option<Format>) -> Result<
     }
     // After a process was killed, a segment's name may be visible but not durable.
     files.sync_dir(&files.dir).map_err(OpenError::io("sync directory", &files.dir))
-}
-
-/// Has the scrub rebuild the hints that are visibly damaged. It verifies their frames first.
-fn request_hints(core: &Core, inventory: &Inventory) {
-    let local = inventory.segments().filter(|it| RemoteFile::of(&*it.file).is_none());
-    local.filter(|it| it.lacks_hint).for_each(|it| core.suspect(it.start));
 }
 
 /// Makes the log state its end, if it continues in a segment without a frame.

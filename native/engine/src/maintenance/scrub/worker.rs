@@ -273,15 +273,12 @@ impl Worker {
         let Some(end) = end else { return Ok(false) };
         file.frames(log_id, start, Some(end))?;
         if let Some(summary) = state.summary
+            && file.len()? > covered
             && file.hint(log_id, start, covered)?.is_none()
         {
-            // A full disk or a backup may have left the hint out, which is no corruption.
-            let is_corrupt = file.len()? > covered;
-            let provide = |bytes| self.maintainer.disk.provide_for_hint(bytes);
-            if rewrite_hint(&self.core, number, summary, provide)? && is_corrupt {
-                let file = self.files.path_of(number);
-                self.note_rewritten(&format!("the hint block of {} was corrupt", file.display()));
-            }
+            rewrite_hint(&self.core, number, summary)?;
+            let file = self.files.path_of(number);
+            self.note_rewritten(&format!("the hint block of {} was corrupt", file.display()));
         }
         Ok(true)
     }
