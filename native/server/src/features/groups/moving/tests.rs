@@ -128,7 +128,8 @@ impl Pair {
     fn step(&mut self, id: usize) {
         let reply = std::mem::replace(&mut self.replies[id], Err("no reply".into()));
         let (server, reply) = (&self.stores[id].server, reply.as_deref().map_err(String::clone));
-        self.deadline.check(&format!("the move goes on: {:?}", self.moves[id].progress()));
+        let progress = [0, 1].map(|id| self.moves[id].progress());
+        self.deadline.check(&format!("the move goes on: {progress:?}"));
         let is_paused = self.stores.iter().any(|it| it.server.groups().routes.load().is_paused);
         self.now_ms += if is_paused { 1 } else { 300 };
         let step = self.moves[id].step_at(server, reply, self.now_ms);
