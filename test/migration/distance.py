@@ -2,7 +2,7 @@
 
 A proxy would acknowledge data early, and so hide the TCP window. Here a tun device holds each
 packet for FAR, and returns it with its addresses exchanged, which leaves its checksums valid. So a
-connection to FAR reaches whoever listens on NEAR, and seems to come from FAR.
+connection to FAR reaches the listener on NEAR, and seems to come from FAR.
 """
 
 import fcntl

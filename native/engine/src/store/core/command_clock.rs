@@ -14,7 +14,7 @@ use crate::base::clock::{Clock, SystemClock};
 pub(crate) struct CommandClock(AtomicU64);
 
 impl CommandClock {
-    /// For accesses whose time is given by their caller. It is never read anew.
+    /// For accesses whose time is given by their caller. It never advances.
     pub(crate) fn stopped() -> &'static CommandClock {
         static STOPPED: CommandClock = CommandClock(AtomicU64::new(0));
         &STOPPED
