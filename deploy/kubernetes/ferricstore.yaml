@@ -1,4 +1,4 @@
-# Three nodes; docs/operations/deployment.md says which Secret they need. Made of the chart by scripts/check manifests --write.
+# Three nodes; docs/operations/kubernetes.md says which Secret they need. Made of the chart by scripts/check manifests --write.
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

@@ -97,7 +97,8 @@ def tools(program: str) -> Iterator[str]:
             # The settings have their own page.
             text = re.split(r"(?m)^.+:\n  --\S.*\n      \S", help_of(command))[0]
             # The page's introduction says how a command finds its server.
-            text = re.sub(r"\nRun it as the server's user.*\n(.+\n)*(\n(    --.+\n)+)?", "", text)
+            selection = r"\nRun it as the server's user or as root.*\n(.+\n)*(\n(    --.+\n)+)?"
+            text = re.sub(selection, "", text)
             yield f"### {command}\n\n```\n{text.rstrip()}\n```"
 
 

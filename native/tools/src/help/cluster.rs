@@ -6,7 +6,7 @@ pub(super) const HELP: &str = "\
 cluster COMMAND [ARGUMENT...]
 
 Shows or changes the cluster of the running server. `cluster COMMAND --help` describes a command,
-and docs/operations/cluster.md has the procedures.
+and docs/operations/cluster-repair.md has the procedures.
 
 ";
 
