@@ -73,6 +73,8 @@ impl Batch<'_> {
             }
         }
         let waiter = self.session.resuming()?;
+        let blocked = &self.server.node.blocked;
+        self.session.ready_keys.extend(blocked.unpark(waiter.client.id));
         if !self.session.may_resume(self.leads, self.groups, &waiter) {
             // The next call requeues the command, to be routed.
             return Some(Next::Again);
@@ -84,6 +86,7 @@ impl Batch<'_> {
         // It then belongs to the write that has woken it, and a pause waits for it.
         let has_priority = self.session.ready_keys.iter().filter(|it| it.renew()).count() > 0;
         if !has_priority && let Some(next) = self.await_pause(entry, &args) {
+            blocked.park(waiter.client.id, std::mem::take(&mut self.session.ready_keys));
             return Some(next);
         }
         self.access.set_has_priority(has_priority);
@@ -101,6 +104,7 @@ impl Batch<'_> {
         }
         self.insert_earlier_mail(mark);
         if let Ran::Stopped(next) = ran {
+            blocked.park(waiter.client.id, std::mem::take(&mut self.session.ready_keys));
             return Some(next);
         }
         self.session.resume(None);

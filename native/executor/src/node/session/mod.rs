@@ -98,7 +98,7 @@ pub struct Session {
     blocked: Option<Arc<Waiter>>,
     /// The wait whose command has to be run again, with its queue position and deadline.
     resumed: Option<Arc<Waiter>>,
-    /// The keys that are kept for that command.
+    /// The keys that are kept for that command. They are [parked](Blocked::park) when it stops.
     pub(crate) ready_keys: Vec<Ready>,
     pub(crate) earlier_mail: Option<Box<messages::EarlierMail>>,
     /// The revision of the user's rules under which the running command was admitted.
@@ -438,6 +438,7 @@ impl Drop for Session {
             self.waiters.remove(waiter);
             self.waiters.pass_on(waiter.leave());
         }
+        self.resume(None);
         self.waiters.pass_on(std::mem::take(&mut self.ready_keys));
         self.registry.remove(self.client.id);
     }

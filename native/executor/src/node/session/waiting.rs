@@ -93,9 +93,11 @@ impl Session {
         self.blocked.take()
     }
 
-    /// Sets the wait whose command has to be run again.
+    /// Sets the wait whose command has to be run again. The keys of the previous one are passed on.
     pub fn resume(&mut self, waiter: Option<Arc<Waiter>>) {
-        self.resumed = waiter;
+        if std::mem::replace(&mut self.resumed, waiter).is_some() {
+            self.waiters.pass_on(self.waiters.unpark(self.id()));
+        }
     }
 
     pub(crate) fn resuming(&self) -> Option<Arc<Waiter>> {

@@ -5,13 +5,13 @@
 //! arrival order, right after its own command, and stores their replies with the waiters. If a
 //! command cannot run there (a key is only on disk), its client is woken to rerun it, and then
 //! serves the next ones. Until all that is done the key is [`Ready`], which keeps later commands
-//! from it.
+//! from it. A woken client that does not run in time loses its keys to the next ones.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ferric_commands::BlockRequest;
 use ferric_commands::context::TimeoutReply;
@@ -20,6 +20,7 @@ use ferric_engine::{Lsn, Promise};
 use ferric_resp::Protocol;
 use ferric_runtime::random::HashMap;
 use ferric_runtime::sync::Mutex;
+use ferric_runtime::time;
 use ferric_values::Kind;
 
 use crate::base::clock::{steady_ms, wall_clock_us};
@@ -106,8 +107,10 @@ pub struct Waiter {
 struct State {
     phase: Phase,
     waker: Option<Waker>,
-    /// The keys whose serving continues once this client's command has run.
+    /// The keys whose serving continues once this client's command has run, each at most once.
     inherited: Vec<Ready>,
+    /// When the client was woken to run its command itself.
+    woken: Option<Instant>,
     has_left: bool,
 }
 
@@ -115,7 +118,7 @@ enum Claim {
     Granted(Ready),
     /// The command is about to run elsewhere, and the key waits for that.
     Inherited,
-    /// The client waits no longer.
+    /// The client waits no longer, or has lost its place.
     Refused(Ready),
 }
 
@@ -150,7 +153,9 @@ impl Waiter {
     fn claim(&self, ready: Ready) -> Claim {
         let mut state = self.state.lock();
         match state.phase {
-            _ if state.has_left || self.client.is_abandoned() => return Claim::Refused(ready),
+            _ if state.has_left || state.is_overdue() || self.client.is_abandoned() => {
+                return Claim::Refused(ready);
+            }
             Phase::Waiting => {
                 state.phase = Phase::Running { ending: None };
                 return Claim::Granted(ready);
@@ -181,8 +186,8 @@ impl Waiter {
         if state.has_left {
             return Some(ready);
         }
-        state.inherit(ready);
         state.end(WakeReason::Again);
+        state.inherit(ready);
         None
     }
 
@@ -260,11 +265,23 @@ fn earlier(a: Option<u64>, b: Option<u64>) -> Option<u64> {
 
 impl State {
     fn inherit(&mut self, ready: Ready) {
-        ready.renew();
-        self.inherited.push(ready);
+        let is_promised = ready.renew();
+        let Some(kept) = self.inherited.iter_mut().find(|kept| kept.key == ready.key) else {
+            return self.inherited.push(ready);
+        };
+        kept.after = kept.after.min(ready.after);
+        kept.destination = ready.destination.or(kept.destination.take());
+        if is_promised {
+            kept.promise = ready.promise;
+        }
+    }
+
+    fn is_overdue(&self) -> bool {
+        self.woken.is_some_and(|woken| time::since(woken) >= MAX_HAND_OVER)
     }
 
     fn end(&mut self, how: WakeReason) {
+        self.woken = matches!(how, WakeReason::Again).then(time::now);
         self.phase = Phase::Ended(Some(how));
         if let Some(wake) = self.waker.take() {
             wake();
@@ -300,6 +317,8 @@ pub struct Blocked {
     by_client: Box<Striped<Waiters>>,
     /// Keys that a database flush or swap has added or removed, and that have not been handled yet.
     changed: Sparse<Vec<(u16, Box<[u8]>)>>,
+    /// By client: when its resumed command last stopped, and the keys that are kept for it.
+    parked: Mutex<BTreeMap<u64, (Instant, Vec<Ready>)>>,
 }
 
 impl Blocked {
@@ -365,6 +384,43 @@ impl Blocked {
         }
     }
 
+    /// Keeps a woken client's keys between two attempts, because the next may never come.
+    pub fn park(&self, client: u64, keys: Vec<Ready>) {
+        if !keys.is_empty() {
+            self.parked.lock().insert(client, (time::now(), keys));
+        }
+    }
+
+    /// Takes a client's parked keys, unless they have been passed on.
+    pub fn unpark(&self, client: u64) -> Vec<Ready> {
+        self.parked.lock().remove(&client).map(|(_, keys)| keys).unwrap_or_default()
+    }
+
+    /// Passes on the keys of woken clients that have not run in time. A promise that has lapsed is
+    /// not renewed for the next client, because a pause may have stopped waiting for it.
+    pub fn pass_on_overdue(&self) {
+        let mut keys = Vec::new();
+        for (stopped, parked) in self.parked.lock().values_mut() {
+            if time::since(*stopped) >= MAX_HAND_OVER {
+                keys.append(parked);
+            }
+        }
+        for waiter in self.waiters() {
+            let mut state = waiter.state.lock();
+            if state.is_overdue() {
+                keys.append(&mut state.inherited);
+            }
+        }
+        keys.iter_mut().for_each(|ready| ready.destination = None);
+        self.pass_on(keys);
+    }
+
+    fn waiters(&self) -> Vec<Arc<Waiter>> {
+        let mut waiters = Vec::new();
+        self.by_client.all().for_each(|some| waiters.extend(some.lock().values().cloned()));
+        waiters
+    }
+
     /// The first client after `ticket` that waits for a key.
     fn next(&self, db: u16, key: &[u8], ticket: Option<Ticket>) -> Option<Arc<Waiter>> {
         let from = ticket.map_or(Bound::Unbounded, Bound::Excluded);
@@ -405,6 +461,7 @@ impl Blocked {
                 phase: Phase::Waiting,
                 waker: None,
                 inherited: Vec::new(),
+                woken: None,
                 has_left: false,
             }),
         });
@@ -474,9 +531,7 @@ impl Blocked {
 
     /// Makes all blocked clients rerun their commands, because the leader may have changed.
     pub fn wake_all(&self) {
-        let mut waiters = Vec::new();
-        self.by_client.all().for_each(|some| waiters.extend(some.lock().values().cloned()));
-        waiters.iter().for_each(|waiter| waiter.end(WakeReason::Again));
+        self.waiters().iter().for_each(|waiter| waiter.end(WakeReason::Again));
     }
 
     /// Unblocks a client. Returns false if it is not blocked.
