@@ -267,6 +267,8 @@ impl Session {
             keys.add_write(entry, &args);
         }
         keys.add_input(&self.forward.round.bytes);
+        // Only the commands above have been admitted.
+        keys.restrict_to(self.account());
         keys.add_input(&self.forward.again);
         keys.add_input(self.input.decoder.pending());
         Some(keys)

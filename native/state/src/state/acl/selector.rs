@@ -78,6 +78,15 @@ impl Selector {
         keys: &mut Option<Keys>,
     ) -> Result<(), Denied> {
         self.databases.check(entry, args, scope)?;
+        self.check_in_any_database(entry, args, keys)
+    }
+
+    pub(super) fn check_in_any_database(
+        &self,
+        entry: &CommandEntry,
+        args: Args<'_>,
+        keys: &mut Option<Keys>,
+    ) -> Result<(), Denied> {
         if !self.commands.allow(entry, args) && !entry.has(Flag::NoAuth) {
             return Err(Denied::Command);
         }

@@ -144,6 +144,17 @@ impl User {
         Err(denied)
     }
 
+    /// Whether the call is allowed, apart from the rules for databases.
+    pub(crate) fn may_call(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
+        let mut keys = None;
+        self.selectors().any(|it| it.check_in_any_database(entry, args, &mut keys).is_ok())
+    }
+
+    /// Whether a selector allows the command, for whichever keys.
+    pub(crate) fn has_command(&self, entry: &CommandEntry) -> bool {
+        self.selectors().any(|selector| selector.commands.allow(entry, &[]))
+    }
+
     /// Whether a selector allows the command and reading every key besides.
     pub fn reads_all_keys(
         &self,

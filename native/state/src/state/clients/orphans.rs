@@ -19,23 +19,33 @@ use ferric_runtime::sync::RwLock;
 use ferric_runtime::time;
 
 use super::{Client, Clients};
+use crate::state::acl::{Account, User};
 use crate::state::scripts::Kind;
 
-/// Commands with more keys or bytes than these count as using all keys.
+/// Commands with more keys than this count as using all keys.
 const MAX_KEYS: usize = 4096;
-pub const MAX_EXAMINED_BYTES: usize = 1 << 20;
+/// So does more input than this, if its user may write. Parsing it would delay an event loop.
+pub const MAX_EXAMINED_BYTES: usize = 16 << 20;
 
 /// The keys that commands use, in any database.
 #[derive(Default)]
 pub struct Footprint {
     hashes: HashSet<u64>,
     is_everything: bool,
-    /// The input so far ends within a command.
-    is_incomplete: bool,
+    /// The start of the command within which the input so far ends.
+    incomplete: Vec<u8>,
+    examined_bytes: usize,
+    /// `None` if any command may be allowed.
+    user: Option<Arc<User>>,
     script: Option<Kind>,
 }
 
 impl Footprint {
+    /// From now on, leaves out the writes that this user may not run.
+    pub fn restrict_to(&mut self, account: &Account) {
+        self.user = (!account.is_unrestricted()).then(|| account.user());
+    }
+
     /// Adds a command that reads or writes. A script counts with its declared keys, if it has any.
     pub fn add(&mut self, entry: &CommandEntry, args: Args<'_>) {
         let (entry, args) = table::wrapped(entry, args).unwrap_or((entry, args));
@@ -51,8 +61,15 @@ impl Footprint {
 
     /// Adds a command if it may write. A blocking one takes nothing for a closed connection.
     pub fn add_write(&mut self, entry: &CommandEntry, args: Args<'_>) {
-        let inner = table::wrapped(entry, args).map_or(entry, |(inner, _)| inner);
-        if writes(inner) && !inner.has(Flag::Blocking) {
+        if entry.has(Flag::NoAuth) {
+            // It may log in as another user.
+            self.user = None;
+        }
+        let (inner, inner_args) = table::wrapped(entry, args).unwrap_or((entry, args));
+        if writes(inner)
+            && !inner.has(Flag::Blocking)
+            && self.user.as_ref().is_none_or(|user| user.may_call(inner, inner_args))
+        {
             self.add(entry, args);
             if inner.is(Trait::RunsScript) {
                 let is_function = inner.command.name.eq_ignore_ascii_case("fcall");
@@ -63,10 +80,23 @@ impl Footprint {
 
     /// Adds the writes in a client's input.
     pub fn add_input(&mut self, input: &[u8]) {
-        if input.is_empty() {
+        if input.is_empty() || self.is_everything {
             return;
         }
-        self.is_everything |= self.is_incomplete || input.len() > MAX_EXAMINED_BYTES;
+        self.examined_bytes += input.len();
+        if self.examined_bytes > MAX_EXAMINED_BYTES {
+            let may_write =
+                |user: &User| table::entries().iter().any(|it| writes(it) && user.has_command(it));
+            self.is_everything = self.user.as_deref().is_none_or(may_write);
+            return;
+        }
+        let mut joined = std::mem::take(&mut self.incomplete);
+        let input = if joined.is_empty() {
+            input
+        } else {
+            joined.extend_from_slice(input);
+            &joined
+        };
         let mut decoder = Decoder::new();
         let mut slices = ArgSlices::default();
         let mut feed = decoder.feed(input, &Limits::authenticated());
@@ -78,7 +108,9 @@ impl Footprint {
                 entry.into_iter().for_each(|entry| self.add_write(entry, args));
             });
         }
-        self.is_incomplete = left > 0;
+        if !self.is_everything {
+            self.incomplete = input[input.len() - left..].to_vec();
+        }
         feed.discard();
     }
 
