@@ -16,6 +16,9 @@ use crate::state::clients::Client;
 
 /// After this many keys, all count as changed.
 const MAX_NOTED_KEYS: usize = 1024;
+/// A script may have read any key. After this many repeats for a round's scripts, each further one
+/// is followed by a single invalidation of all keys.
+const MAX_SCRIPT_REPEATS: usize = 1024;
 
 /// Set while a client that gets invalidations as pushes has a round in flight.
 #[derive(Debug, Default)]
@@ -25,6 +28,7 @@ pub struct RoundInvalidations(Mutex<Option<Box<Noted>>>);
 struct Noted {
     keys: std::collections::BTreeSet<Box<[u8]>>,
     is_everything: bool,
+    script_repeats: usize,
     /// The round may flush or swap databases.
     rearranges: bool,
     /// The messages about the round's own changes, which follow its replies.
@@ -69,15 +73,18 @@ impl RoundInvalidations {
         (entry, args): (&CommandEntry, Args<'_>),
         sending: Sending<'_>,
     ) {
-        let Some(noted) = &*self.0.lock() else { return };
+        let Some(noted) = &mut *self.0.lock() else { return };
         let (entry, args) = table::wrapped(entry, args).unwrap_or((entry, args));
         let send = |stale: Stale<'_>| {
             client.deliver(&push(stale, true), None, sending.limit, || sending.now_ms);
         };
-        if entry.is(Trait::RunsScript) && noted.is_everything {
-            send(Stale::All);
-        } else if entry.is(Trait::RunsScript) {
-            noted.keys.iter().for_each(|key| send(Stale::Keys(&[key])));
+        if entry.is(Trait::RunsScript) {
+            noted.script_repeats += noted.keys.len();
+            if noted.is_everything || noted.script_repeats > MAX_SCRIPT_REPEATS {
+                send(Stale::All);
+            } else {
+                noted.keys.iter().for_each(|key| send(Stale::Keys(&[key])));
+            }
         } else if entry.has(Flag::Readonly) {
             let keys = table::keys_of(entry, args).unwrap_or_default();
             let names = keys.iter().map(|key| args[key.position]);

@@ -257,6 +257,19 @@ fn an_invalidation_is_repeated_after_a_read_that_the_leader_has_paused() {
 }
 
 #[test]
+fn invalidations_are_not_repeated_key_by_key_for_each_of_many_scripts() {
+    let (mut world, [mut writer, mut reader]) = start([0, 1]);
+    reader.run(&mut world, "HELLO 3; CLIENT TRACKING ON BCAST");
+    reader.send(&["EVAL_RO return(7) 0"; 10].join("; "));
+    reader.step(&world);
+    let pairs: Vec<_> = (0..400).map(|number| format!("k{number} 1")).collect();
+    assert_eq!(writer.run(&mut world, &format!("MSET {}", pairs.join(" "))), "OK");
+    world.exchange();
+    let received = reader.receive(&mut world, 1 + 10 + 2 * 400 + 8);
+    assert_eq!(received.matches("7; [invalidate nil]").count(), 8);
+}
+
+#[test]
 fn a_forwarded_reply_follows_the_invalidations_of_the_write_that_it_shows() {
     let (mut world, [mut writer, mut reader]) = start([0, 1]);
     reader.run(&mut world, "HELLO 3; CLIENT TRACKING ON; GET a");
