@@ -132,6 +132,9 @@ enum Notification {
 pub trait Reporter {
     /// Sends the events, and the messages about the changes that the access has recorded.
     fn report(&self, access: &mut Access<'_>, events: &Events<'_>);
+
+    /// Called when an attempt at a change is over, also if there was nothing to report.
+    fn end_change(&self) {}
 }
 
 /// The events and messages that the running command has queued, in order.
@@ -182,6 +185,7 @@ impl<'s> Events<'s> {
         if access.has_changed() || !self.is_empty() {
             reporter.report(access, self);
         }
+        reporter.end_change();
         access.end_report();
         access.set_role(role);
         result

@@ -1,7 +1,7 @@
 //! Gives a transaction, and the reply to a client that also gets pushes, its place in the order of
 //! messages.
 
-use ferric_engine::Role;
+use ferric_engine::{Lsn, Role};
 use ferric_resp::Encoder;
 use ferric_runtime::sim::probe::{self, is_broken};
 
@@ -9,9 +9,11 @@ use super::cold;
 use crate::node::context::{Context, Fault, Invocation, Outcome, Rerun};
 use crate::node::server::Server;
 use crate::node::session::Session;
+use crate::state::pubsub::order::Channels;
 
 /// How often a transaction runs again because the number of its messages' receivers has changed.
-/// From the first time on, only disconnections and other nodes' clients can change it.
+/// The first rerun freezes the channels of the previous run, and later ones all. From then on,
+/// only disconnections and other nodes' clients can change it.
 const MAX_RECOUNTS: u8 = 3;
 
 /// Sets the client's pending messages aside, to precede the running command's reply. Call it while
@@ -23,14 +25,31 @@ pub(crate) fn take_earlier_mail(server: &Server, session: &mut Session) {
     if mailbox.bytes() == 0 || session.holds_mail() || is_broken("a reply overtakes messages") {
         return;
     }
-    // On a full disk, a read must not wait for writes that it does not show.
-    let is_stuck = server.engine().paused().is_some();
-    let depends_on = if is_stuck { 0 } else { mailbox.release_early(server.commit()) };
     let mut messages = Encoder::with_buffer(Vec::new(), session.protocol());
-    mailbox.take(&mut messages, usize::MAX);
+    let depends_on = write_mail(server, session, &mut messages, true);
     let mail = session.earlier_mail.get_or_insert_default();
     mail.bytes.extend_from_slice(messages.as_slice());
     mail.depends_on = mail.depends_on.max(depends_on);
+}
+
+/// Writes the client's pending messages ahead of the reply to a command that locks no keys.
+pub fn take_all_mail(ctx: &mut Context<'_, '_>) {
+    let Invocation { server, session, .. } = &mut *ctx.caller;
+    if session.client().mailbox().bytes() > 0 {
+        // After its last subscription, the client would mistake a message for a reply.
+        let depends_on = write_mail(server, session, ctx.reply, session.is_subscriber());
+        session.running.mail_depends_on = session.running.mail_depends_on.max(depends_on);
+    }
+}
+
+/// Writes the pending messages, and returns the position that they wait for. On a full disk, a reply
+/// must not wait for writes that it does not show, so their messages stay if they `may_follow` it.
+fn write_mail(server: &Server, session: &Session, out: &mut Encoder, may_follow: bool) -> Lsn {
+    let mailbox = session.client().mailbox();
+    let leaves_held = may_follow && server.engine().paused().is_some();
+    let depends_on = if leaves_held { 0 } else { mailbox.release_early(server.commit()) };
+    mailbox.take(out, usize::MAX);
+    depends_on
 }
 
 /// To be called when a script, EXEC or ONCE has opened its transaction.
@@ -45,8 +64,10 @@ pub fn opened(ctx: &mut Context<'_, '_>) -> Outcome {
         ctx.access.depend_on_all_keys();
         take_earlier_mail(server, session);
     }
-    if session.running.recounts > 0 {
-        session.running.frozen.get_or_insert_with(|| server.pubsub().freeze());
+    if session.running.recounts > 0
+        && let Some(freeze) = &mut session.running.freeze
+    {
+        freeze.begin();
     }
     cold::limit_restarts(ctx)
 }
@@ -59,8 +80,7 @@ pub fn opened(ctx: &mut Context<'_, '_>) -> Outcome {
 #[inline]
 pub fn commit(ctx: &mut Context<'_, '_>) -> Outcome {
     let server = ctx.caller.server;
-    if !ctx.events.is_empty() || server.config().events().are_any() || server.tracking().is_wanted()
-    {
+    if !ctx.events.is_empty() || server.node.observer.announces_writes() {
         check_receivers(ctx)?;
         ctx.access.keep_until_reported();
     }
@@ -79,14 +99,24 @@ fn check_receivers(ctx: &mut Context<'_, '_>) -> Outcome {
         return Ok(());
     }
     let running = &mut session.running;
+    let mut freeze = None;
     let is_unchanged = ctx.events.all_messages(|post, receivers| {
-        running.frozen.get_or_insert_with(|| server.pubsub().freeze());
+        freeze.get_or_insert_with(|| server.pubsub().prepare_freeze(None)).begin();
         server.pubsub().receivers(post) == receivers
     });
+    running.freeze = freeze;
     if is_unchanged {
         return Ok(());
     }
     probe::mark("a transaction restarted for its receivers");
+    if running.recounts == 0 {
+        let mut channels = Channels::new();
+        ctx.events.all_messages(|post, _| {
+            channels.insert(post.channel.into());
+            true
+        });
+        running.freeze = Some(server.pubsub().prepare_freeze(Some(channels)));
+    }
     running.recounts += 1;
     Err(Fault::Rerun(Rerun::Paused))
 }

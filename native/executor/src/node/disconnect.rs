@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use ferric_runtime::random::HashSet;
 
-use crate::base::control::Control;
 use crate::node::context::Context;
 use crate::node::server::Server;
 use crate::state::acl::account::Account;
@@ -48,12 +47,12 @@ pub fn disconnect(ctx: &mut Context<'_, '_>, matches: impl Fn(&Client) -> bool) 
     let mut listed = ctx.caller.server.clients().list();
     listed.retain(|client| client.peer.transport != Transport::Embedded && matches(client));
     for client in &listed {
+        let fence = ctx.caller.session.running.fence.get_or_insert_default();
         if client.id == own {
-            ctx.caller.session.close();
-            ctx.caller.session.running.control = Some(Control::Close);
+            fence.closes_caller = true;
         } else {
             client.dismiss();
-            ctx.caller.session.running.fence.get_or_insert_default().killed.insert(client.id);
+            fence.killed.insert(client.id);
         }
     }
     listed.len()

@@ -5,6 +5,7 @@
 //!   fence waits for them.
 //! - A long command is admitted again at its write, and counted from there. The fence therefore
 //!   does not wait for a script, which has no effect if it is refused.
+//! - Eviction and field expiry in the background are awaited from their gate to their report.
 //! - Forwarded commands are awaited until their leader has answered or dropped them.
 
 use std::sync::Arc;
@@ -26,6 +27,8 @@ pub struct Fence {
     pub is_pause: bool,
     /// The IDs of the clients that it has disconnected.
     pub(crate) killed: HashSet<u64>,
+    /// It has disconnected its own client, which stays open until the fence has passed.
+    pub(crate) closes_caller: bool,
     emptied: Emptied,
     /// Once no more can be sent: the rounds in flight, each with its client and number.
     rounds: Option<Vec<(u64, Arc<Slot>, u64)>>,
@@ -67,6 +70,7 @@ impl Fence {
                 && (self.killed.contains(client) || is_paused && !slot.is_waiting())
         });
         // A blocked client that has been woken is served as part of the earlier write.
-        rounds.is_empty() && !(is_paused && access.has_promises())
+        let is_writing = || access.has_promises() || server.node.observer.writes_in_background();
+        rounds.is_empty() && !(is_paused && is_writing())
     }
 }

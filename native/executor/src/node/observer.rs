@@ -1,6 +1,8 @@
 //! Receives the engine's key changes and passes them on to clients.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use ferric_commands::field_expiry::FieldExpiry;
@@ -47,6 +49,8 @@ pub struct KeyspaceObserver {
     pub field_expiry: Arc<FieldExpiry>,
     /// Each opening of the store has its own.
     pub search: Arc<Search>,
+    /// The engine's periodic task has passed its gate, and has yet to report that change.
+    pub is_writing: Arc<AtomicBool>,
 }
 
 impl KeyspaceObserver {
@@ -66,6 +70,7 @@ impl KeyspaceObserver {
             pause: Arc::default(),
             field_expiry: Arc::default(),
             search: Arc::default(),
+            is_writing: Arc::default(),
         }
     }
 
@@ -83,8 +88,17 @@ impl KeyspaceObserver {
             access.hide_writes();
         }
         let pause = Arc::clone(&self.pause);
-        access.set_gate(Some(Box::new(move || !pause.is_in_effect(steady_ms()))));
-        let (events, began) = (Events::reported_to(self.config.events(), self), time::now());
+        let is_writing = Arc::clone(&self.is_writing);
+        // Not for the whole round, or a pause would wait for the disk and for scripts' keys.
+        access.set_gate(Some(Box::new(move || {
+            is_writing.store(true, SeqCst);
+            let is_open = !pause.is_in_effect(steady_ms());
+            probe::delay("after the background gate");
+            is_open
+        })));
+        let reporter = BackgroundReporter(self);
+        let events = Events::reported_to(self.config.events(), &reporter);
+        let began = time::now();
         while self.gates.serves()
             && self.field_expiry.remove_overdue(access, layout.shards, &events)
             && time::since(began) < FIELD_EXPIRY_TIME
@@ -93,6 +107,11 @@ impl KeyspaceObserver {
         if self.gates.serves() && self.search.needs_eviction(self.config.eviction()) {
             self.search.evict(access, self.config.eviction(), &events);
         }
+    }
+
+    /// Whether a background write may take effect although a pause has begun.
+    pub(crate) fn writes_in_background(&self) -> bool {
+        self.is_writing.load(SeqCst)
     }
 
     /// Whether any client may be interested in a change.
@@ -182,6 +201,26 @@ impl KeyspaceObserver {
 impl Reporter for KeyspaceObserver {
     fn report(&self, access: &mut Access<'_>, events: &Events<'_>) {
         self.notify(events, &access.take_changed());
+    }
+}
+
+/// Reports the changes of the periodic task, and lets fences pass after each.
+struct BackgroundReporter<'o>(&'o KeyspaceObserver);
+
+impl Reporter for BackgroundReporter<'_> {
+    fn report(&self, access: &mut Access<'_>, events: &Events<'_>) {
+        Reporter::report(self.0, access, events);
+    }
+
+    fn end_change(&self) {
+        self.0.is_writing.store(false, SeqCst);
+    }
+}
+
+/// A write-back after the last report may have passed the gate too.
+impl Drop for BackgroundReporter<'_> {
+    fn drop(&mut self) {
+        self.end_change();
     }
 }
 

@@ -1,5 +1,8 @@
 //! Requests from a command to the process that owns its connection.
 
+/// For a command that waits for other clients' commands, which is rare and mostly brief.
+pub const POLL_AGAIN: Control = Control::Sleep(1);
+
 /// An action that the process owning the connection has to take after a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Control {

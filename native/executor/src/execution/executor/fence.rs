@@ -7,11 +7,10 @@ use ferric_commands::table::{CommandEntry, Flag, Trait};
 use ferric_runtime::sim::probe::{self, is_broken};
 
 use super::batch::Batch;
-use super::limits::POLL_AGAIN;
 use super::restart::is_data_command;
 use super::{Ran, find};
 use crate::base::clock::steady_ms;
-use crate::base::control::Control;
+use crate::base::control::{Control, POLL_AGAIN};
 use crate::base::errors::OwnError;
 use crate::base::progress::Next;
 use crate::node::context::{Fault, Outcome};
@@ -75,6 +74,9 @@ impl Batch<'_> {
         let is_fenced = !matches!(ran, Ran::Done) || self.pass_fence(entry, mark);
         self.counted = Some(self.server.node.router.calls.admit());
         self.session.note_rights();
+        if is_fenced && self.session.running.fence.as_ref().is_some_and(|it| it.closes_caller) {
+            self.session.close();
+        }
         match ran {
             _ if !is_fenced => Ran::Stopped(Next::Control(POLL_AGAIN)),
             Ran::Done if self.session.is_closing() => Ran::Control(Control::Close),

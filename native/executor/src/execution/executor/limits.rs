@@ -5,7 +5,6 @@ use std::time::Duration;
 use ferric_commands::table::CommandEntry;
 use ferric_resp::Limits;
 
-use crate::base::control::Control;
 use crate::node::context::Args;
 use crate::node::server::Server;
 use crate::node::session::Session;
@@ -23,8 +22,6 @@ pub(super) const LOCK_TIMEOUT: Duration = Duration::from_micros(300);
 pub(super) const LONG_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The same for an HTTP client, whose process notices a closed connection only between two calls.
 pub(super) const HTTP_LOCK_TIMEOUT: Duration = Duration::from_millis(10);
-/// For a command that waits for other clients' commands, which is rare and mostly brief.
-pub(super) const POLL_AGAIN: Control = Control::Sleep(1);
 /// Reply bytes after which a call stops.
 pub(super) const MAX_REPLY_BYTES: usize = 1 << 20;
 /// Maximum product of a command's keys and the subscriptions for which keyspace events are

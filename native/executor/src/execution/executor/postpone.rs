@@ -6,9 +6,8 @@ use ferric_runtime::sim::probe::{self, is_broken};
 
 use super::Ran;
 use super::batch::Batch;
-use super::limits::POLL_AGAIN;
 use crate::base::clock::steady_ms;
-use crate::base::control::Control;
+use crate::base::control::{Control, POLL_AGAIN};
 use crate::base::progress::Next;
 use crate::state::clients::orphans::Footprint;
 use crate::state::refusal::Refusal;

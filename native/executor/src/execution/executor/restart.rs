@@ -6,8 +6,7 @@ use ferric_engine::{Restart, Role};
 use ferric_runtime::sim::probe::is_broken;
 
 use super::batch::Batch;
-use super::limits::POLL_AGAIN;
-use crate::base::control::Control;
+use crate::base::control::{Control, POLL_AGAIN};
 use crate::execution::order::take_earlier_mail;
 use crate::node::context::{Args, Fault, Outcome, Rerun};
 

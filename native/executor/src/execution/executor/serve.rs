@@ -42,7 +42,7 @@ impl Batch<'_> {
     pub(super) fn propagate_changes(&mut self) {
         let mut keys = VecDeque::new();
         self.notify(self.session.id(), None, &mut keys);
-        self.session.running.frozen = None;
+        self.session.running.thaw_subscriptions();
         self.server.node.blocked.take_changed(|db, key| keys.push_back(self.ready(db, key)));
         self.serve(keys);
     }

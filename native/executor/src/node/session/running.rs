@@ -19,7 +19,7 @@ use crate::state::clients::pause::Turn;
 use crate::state::export::queue::Transfer;
 use crate::state::feed::Fetch;
 use crate::state::migrate::Migration;
-use crate::state::pubsub::order::Frozen;
+use crate::state::pubsub::order::Freeze;
 
 /// An attempt to write that takes this long is slow. The engine waits a second for the next one.
 const SLOW_ATTEMPT: Duration = Duration::from_millis(250);
@@ -64,8 +64,8 @@ pub struct Running {
     pub(super) turn: Option<Turn>,
     /// Set by a command that pauses, disconnects or restricts clients.
     pub(crate) fence: Option<Box<Fence>>,
-    /// Set from when a transaction relies on its messages' receivers until it has sent them.
-    pub(crate) frozen: Option<Frozen>,
+    /// Active from when a transaction relies on its messages' receivers until it has sent them.
+    pub(crate) freeze: Option<Box<Freeze>>,
     /// How often it has been run again because those receivers had changed.
     pub(crate) recounts: u8,
     /// The leader's answer, if the command has queried it.
@@ -92,6 +92,15 @@ pub struct Running {
     pub mail_depends_on: u64,
 }
 
+impl Running {
+    /// Lets subscriptions change until the transaction runs again.
+    pub(crate) fn thaw_subscriptions(&mut self) {
+        if let Some(freeze) = &mut self.freeze {
+            freeze.end();
+        }
+    }
+}
+
 impl Session {
     /// The position for the MONITOR line of a nested command that begins now.
     pub(crate) fn monitor_position(&self) -> usize {
@@ -111,7 +120,7 @@ impl Session {
 
     /// Records that the running command has stopped and will be run again.
     pub(crate) fn note_stop(&mut self, next: &Next, engine: &Engine) {
-        self.running.frozen = None;
+        self.running.thaw_subscriptions();
         self.running.stopped.get_or_insert_with(time::now);
         if matches!(next, Next::Long | Next::Cold) {
             self.begin_attempt();

@@ -242,7 +242,7 @@ fn quit(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 fn reset(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     // Messages that have come until now belong before the reply.
     ctx.caller.session.unsubscribe_all();
-    crate::commands::pubsub::take_all_mail(ctx);
+    crate::execution::order::take_all_mail(ctx);
     ctx.caller.session.reset(ctx.caller.server.acl());
     ctx.reply.set_protocol(ctx.caller.session.protocol());
     ctx.reply.simple("RESET");

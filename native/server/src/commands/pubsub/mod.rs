@@ -9,6 +9,7 @@ use ferric_commands::RedisVersion;
 use ferric_commands::notifications::Post;
 
 use crate::base::clock::steady_ms;
+use crate::execution::order::take_all_mail;
 use crate::node::context::{Args, Context, Handlers, Outcome};
 use crate::node::session::ReplyMode;
 
@@ -47,16 +48,4 @@ fn publish(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     };
     ctx.reply.integer(i64::try_from(receivers).unwrap_or(i64::MAX));
     Ok(())
-}
-
-/// Writes all of the client's pending messages ahead of the command's reply. The reply then waits
-/// for the commits that those messages wait for.
-pub(crate) fn take_all_mail(ctx: &mut Context<'_, '_>) {
-    let mailbox = ctx.caller.session.client().mailbox();
-    if mailbox.bytes() > 0 {
-        let needed = mailbox.release_early(ctx.caller.server.commit());
-        mailbox.take(ctx.reply, usize::MAX);
-        let running = &mut ctx.caller.session.running;
-        running.mail_depends_on = running.mail_depends_on.max(needed);
-    }
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use ferric_resp::Protocol;
 
 use super::MAX_QUICK_ITEMS;
-use crate::base::control::Control;
+use crate::base::control::POLL_AGAIN;
+use crate::execution::order::take_all_mail;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::state::clients::Transport;
 use crate::state::pubsub::Topic;
@@ -54,7 +55,7 @@ fn add(ctx: &mut Context<'_, '_>, topic: Topic, args: Args<'_>) -> Outcome {
     let server = ctx.caller.server;
     let is_sentinel = ctx.caller.session.service.is_sentinel();
     let registry = if is_sentinel { server.node.discovery.channels() } else { server.pubsub() };
-    let _turn = take_turn(ctx)?;
+    let _turn = take_turn(ctx, topic, &args[1..])?;
     for name in &args[1..] {
         ctx.caller.session.subscriptions(registry).add(topic, name, transaction);
         confirm(ctx, topic, Some(name));
@@ -67,13 +68,13 @@ fn add(ctx: &mut Context<'_, '_>, topic: Topic, args: Args<'_>) -> Outcome {
 fn remove(ctx: &mut Context<'_, '_>, topic: Topic, args: Args<'_>) -> Outcome {
     if args.len() > 1 {
         ctx.bound(args.len(), MAX_QUICK_ITEMS)?;
-        let _turn = take_turn(ctx)?;
+        let _turn = take_turn(ctx, topic, &args[1..])?;
         args[1..].iter().for_each(|name| remove_one(ctx, topic, name));
         return Ok(());
     }
     let names: Vec<Arc<[u8]>> = ctx.caller.session.subscribed(topic);
     ctx.bound(names.len(), MAX_QUICK_ITEMS)?;
-    let _turn = take_turn(ctx)?;
+    let _turn = take_turn(ctx, topic, &names.iter().map(|name| &**name).collect::<Vec<_>>())?;
     if names.is_empty() {
         confirm(ctx, topic, None);
     }
@@ -83,16 +84,24 @@ fn remove(ctx: &mut Context<'_, '_>, topic: Topic, args: Args<'_>) -> Outcome {
 
 /// Places the command between two messages, and writes the earlier ones. A transaction changes its
 /// subscriptions at once, because it may itself have frozen them.
-fn take_turn<'c>(ctx: &mut Context<'c, '_>) -> Result<Option<impl Sized + use<'c>>, Fault> {
+fn take_turn<'c>(
+    ctx: &mut Context<'c, '_>,
+    topic: Topic,
+    names: &[&[u8]],
+) -> Result<Option<impl Sized + use<'c>>, Fault> {
     if ctx.access.is_in_transaction() {
         return Ok(None);
     }
-    let Some(turn) = ctx.caller.server.pubsub().begin_change() else {
-        ctx.caller.session.running.control = Some(Control::Sleep(1));
+    let server = ctx.caller.server;
+    let Some(turn) = server.pubsub().begin_change(topic, names) else {
+        if let Some(script) = server.node.scripts.busy(server.config().busy_threshold()) {
+            return Err(Fault::error(script.busy()));
+        }
+        ctx.caller.session.running.control = Some(POLL_AGAIN);
         return Err(Fault::Rerun(Rerun::Paused));
     };
     if ctx.caller.session.peer().transport != Transport::Embedded {
-        super::take_all_mail(ctx);
+        take_all_mail(ctx);
     }
     Ok(Some(turn))
 }
@@ -102,7 +111,7 @@ fn remove_one(ctx: &mut Context<'_, '_>, topic: Topic, name: &[u8]) {
     ctx.caller.session.unsubscribe(topic, name, transaction);
     if !transaction {
         // Messages received so far must precede the confirmation.
-        super::take_all_mail(ctx);
+        take_all_mail(ctx);
     } else if !ctx.caller.session.is_subscriber()
         && ctx.caller.session.protocol() == Protocol::Resp2
     {

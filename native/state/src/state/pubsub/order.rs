@@ -1,18 +1,25 @@
 //! The one order of messages and of changes to subscriptions.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ferric_commands::notifications::Post;
 use ferric_runtime::sim::probe::is_broken;
 use ferric_runtime::sync::{Condvar, Mutex, MutexGuard};
+use ferric_values::pattern;
 
-use super::PubSub;
+use super::{PubSub, Topic};
 use crate::state::clients::output_limits::OutputLimit;
 use crate::state::uncommitted::Hold;
 
 /// How long a change of subscriptions and the commits of transactions wait for each other.
 const MAX_WAIT: Duration = Duration::from_micros(300);
+/// With more frozen channels than this, every pattern counts as matching one.
+const MAX_MATCHED_CHANNELS: usize = 64;
+
+/// The names to which one transaction has published.
+pub type Channels = BTreeSet<Box<[u8]>>;
 
 /// Locked after shards, and before all other locks of Pub/Sub.
 #[derive(Default)]
@@ -23,9 +30,23 @@ pub(super) struct Order {
 
 #[derive(Default)]
 struct State {
-    frozen: usize,
-    /// Changes of subscriptions that wait until nothing is frozen.
+    /// One entry for each running transaction that has frozen these channels, or with `None` all.
+    frozen: Vec<Option<Arc<Channels>>>,
+    /// Changes of subscriptions that wait until their channels are not frozen.
     waiting: usize,
+}
+
+impl State {
+    fn is_frozen(&self, topic: Topic, names: &[&[u8]]) -> bool {
+        let concerns = |channels: &Channels, name: &[u8]| match topic {
+            Topic::Pattern if channels.len() > MAX_MATCHED_CHANNELS => true,
+            Topic::Pattern => channels.iter().any(|channel| pattern::matches(name, channel)),
+            Topic::Channel | Topic::Shard => channels.contains(name),
+        };
+        self.frozen.iter().any(|channels| {
+            channels.as_ref().is_none_or(|it| names.iter().any(|name| concerns(it, name)))
+        })
+    }
 }
 
 /// Sends the messages of one command, with no other message or subscription in between.
@@ -55,13 +76,42 @@ impl Publisher<'_> {
     }
 }
 
-/// Keeps this node's clients from subscribing and unsubscribing, until it is dropped.
-pub struct Frozen(Arc<PubSub>);
+/// Keeps this node's clients from subscribing and unsubscribing, for a transaction that counts the
+/// receivers of its messages before it sends them.
+pub struct Freeze {
+    pubsub: Arc<PubSub>,
+    /// `None` for all.
+    channels: Option<Arc<Channels>>,
+    is_active: bool,
+}
 
-impl Drop for Frozen {
+impl Freeze {
+    /// Freezes its channels, until it is ended or dropped.
+    pub fn begin(&mut self) {
+        if !std::mem::replace(&mut self.is_active, true) {
+            let order = &self.pubsub.order;
+            let mut state = order.state.lock();
+            // Commits that overlap could otherwise keep a subscriber out for ever.
+            order.changed.wait_while_for(&mut state, |state| state.waiting > 0, MAX_WAIT);
+            state.frozen.push(self.channels.clone());
+        }
+    }
+
+    pub fn end(&mut self) {
+        if std::mem::take(&mut self.is_active) {
+            let order = &self.pubsub.order;
+            let frozen = &mut order.state.lock().frozen;
+            if let Some(place) = frozen.iter().position(|it| *it == self.channels) {
+                frozen.swap_remove(place);
+            }
+            order.changed.notify_all();
+        }
+    }
+}
+
+impl Drop for Freeze {
     fn drop(&mut self) {
-        self.0.order.state.lock().frozen -= 1;
-        self.0.order.changed.notify_all();
+        self.end();
     }
 }
 
@@ -75,22 +125,23 @@ impl PubSub {
         self.order.state.lock()
     }
 
-    /// For a transaction that counts the receivers of its messages before it sends them.
-    pub fn freeze(self: &Arc<PubSub>) -> Frozen {
-        let mut state = self.order.state.lock();
-        // Commits that overlap could otherwise keep a subscriber out for ever.
-        self.order.changed.wait_while_for(&mut state, |state| state.waiting > 0, MAX_WAIT);
-        state.frozen += 1;
-        Frozen(Arc::clone(self))
+    /// A freeze of these channels, or else of all, that has yet to begin.
+    pub fn prepare_freeze(self: &Arc<PubSub>, channels: Option<Channels>) -> Box<Freeze> {
+        let channels = channels.map(Arc::new);
+        Box::new(Freeze { pubsub: Arc::clone(self), channels, is_active: false })
     }
 
-    /// A guard under which subscriptions may change. `None` if they stay frozen for long.
-    pub fn begin_change(&self) -> Option<impl Sized + '_> {
+    /// A guard under which these subscriptions may change. `None` if they stay frozen for long.
+    pub fn begin_change<'p>(
+        &'p self,
+        topic: Topic,
+        names: &[&[u8]],
+    ) -> Option<impl Sized + use<'p>> {
         let mut state = self.order.state.lock();
         state.waiting += 1;
-        self.order.changed.wait_while_for(&mut state, |state| state.frozen > 0, MAX_WAIT);
+        self.order.changed.wait_while_for(&mut state, |it| it.is_frozen(topic, names), MAX_WAIT);
         state.waiting -= 1;
         self.order.changed.notify_all();
-        (state.frozen == 0).then_some(state)
+        (!state.is_frozen(topic, names)).then_some(state)
     }
 }
