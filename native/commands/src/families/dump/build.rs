@@ -59,18 +59,17 @@ pub(super) struct Built {
     pub(super) image: Vec<u8>,
     /// Expiry time of the last field, for a hash whose fields all expire; otherwise 0.
     last_expiry: u64,
-    now_ms: u64,
 }
 
 impl Built {
     /// Wraps the image of a value whose kind has no flags.
     pub(super) fn of_image(kind: Kind, image: Vec<u8>) -> Built {
-        Built { kind, flags: 0, image, last_expiry: 0, now_ms: 0 }
+        Built { kind, flags: 0, image, last_expiry: 0 }
     }
 
     /// The change that stores the value, or deletes the key if all its fields have expired.
-    pub(super) fn change(self, expiry_ms: u64) -> ValueChange {
-        if self.last_expiry != 0 && self.last_expiry < self.now_ms {
+    pub(super) fn change(self, expiry_ms: u64, now_ms: u64) -> ValueChange {
+        if self.last_expiry != 0 && self.last_expiry < now_ms {
             return ValueChange::Delete;
         }
         let (contents_expiry_ms, kind) = (self.last_expiry, self.kind as u8);
@@ -99,7 +98,7 @@ impl<'t> Builder<'t> {
     ///
     /// # Errors
     /// The value is empty or contains a duplicate.
-    pub(super) fn finish(self, now_ms: u64) -> Result<Built, Error> {
+    pub(super) fn finish(self) -> Result<Built, Error> {
         let flags = self.flags();
         let is_empty = self.len == 0;
         let (kind, image, last_expiry, flags) = match self.value {
@@ -122,7 +121,7 @@ impl<'t> Builder<'t> {
                 (Kind::SortedSet, members.into_set(flags)?.encode(), 0, flags)
             }
         };
-        Ok(Built { kind, flags, image, last_expiry, now_ms })
+        Ok(Built { kind, flags, image, last_expiry })
     }
 
     /// The flag for the large encoding, if Redis would use it after loading this payload. It does

@@ -84,12 +84,12 @@ pub fn check_payload(serialized: &[u8]) -> Result<(), &'static str> {
 /// `RESTORE key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]`
 pub(super) fn restore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let options = Options::parse(&args[4..])?;
-    let (key, now) = (ctx.key(args[1]), ctx.expiry_clock_ms());
+    let key = ctx.key(args[1]);
     // Check for the key first, because BUSYKEY takes precedence over errors in the value. The value
-    // is then built without a lock.
-    if !options.replace {
+    // is then built without a lock. A restart at the first lock has to precede that too.
+    if !options.replace || ctx.long {
         let mut locked = ctx.access.acquire(&key)?;
-        if locked.exists(&key)? {
+        if !options.replace && locked.exists(&key)? {
             return Err(BUSY_KEY);
         }
     }
@@ -103,24 +103,27 @@ pub(super) fn restore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         modules::build(value)
     } else {
         let mut builder = Builder::new(&value, &ctx.limits.thresholds, ctx.access.format());
-        value.read(&mut builder).and_then(|()| builder.finish(now))
+        value.read(&mut builder).and_then(|()| builder.finish())
     };
     let value = built.map_err(|_| Fault::error(BAD_FORMAT))?;
 
+    ctx.access.forget_clock();
+    let mut locked = ctx.access.acquire(&key)?;
+    let now_ms = locked.now_ms();
+    let passed_ms = locked.expiry_clock_ms();
     let expiry = match ttl {
         0 => 0,
         _ if options.absolute => ttl,
         // A time that wraps around counts as past, as in Redis.
-        _ => ttl.wrapping_add_unsigned(ctx.now_ms()),
+        _ => ttl.wrapping_add_unsigned(now_ms),
     };
-    let gone = expiry != 0 && u64::try_from(expiry).is_ok_and(|expiry| expiry <= now) || expiry < 0;
-    let now_ms = ctx.now_ms();
-    let mut locked = ctx.access.acquire(&key)?;
+    let gone =
+        expiry != 0 && u64::try_from(expiry).is_ok_and(|expiry| expiry <= passed_ms) || expiry < 0;
     if !options.replace && locked.exists(&key)? {
         return Err(BUSY_KEY);
     }
     ctx.reply.ok();
-    let change = if gone { ValueChange::Delete } else { value.change(expiry as u64) };
+    let change = if gone { ValueChange::Delete } else { value.change(expiry as u64, passed_ms) };
     let meta = change.new_meta();
     commit(&mut locked, &[(key, change)])?;
     if let Some(used) = options.used.filter(|_| !gone) {

@@ -7,7 +7,8 @@
 //! - **No deadlock.** The declared keys are taken together, while nothing is held. The wait for any
 //!   other key is short. After it, the transaction runs again with all shards locked.
 //! - **One point in time.** It also runs again if a key may have expired before its first use. If it
-//!   depends on the time, it does so when any later command has used the key.
+//!   depends on the time, it does so when any later command may have used the key, and can
+//!   then declare [all its keys](UsedKeys).
 //! - **No starvation.** New transactions give way to the
 //!   [queue](crate::keyspace::shard::KeyQueue) of threads that have been waiting.
 //!
@@ -35,6 +36,9 @@ const MAX_REVERTS: u32 = 3;
 /// The shards and hashes of keys.
 type Keys = SmallVec<[(u16, u32); 16]>;
 
+/// The keys that an earlier run of a transaction has held.
+pub struct UsedKeys(Box<Keys>);
+
 /// The keys that a transaction holds, until this is dropped.
 pub(super) struct HeldKeys<'e> {
     core: &'e Core,
@@ -55,6 +59,10 @@ impl HeldKeys<'_> {
 
     pub(super) fn is_declared(&self, key: &Hint) -> bool {
         self.keys[..self.declared].contains(&(key.shard, key.hash))
+    }
+
+    pub(super) fn used(&self) -> UsedKeys {
+        UsedKeys(Box::new(self.keys.clone()))
     }
 
     pub(super) fn hashes(&self) -> SmallVec<[u32; 16]> {
@@ -86,10 +94,24 @@ impl<'e> Access<'e> {
     /// One of the keys stayed in use past the timeout.
     pub fn begin_with_keys(&mut self, names: &[&[u8]]) -> Result<(), Contended> {
         debug_assert!(names.len() <= MAX_HELD_KEYS);
-        self.keep_locked(false);
         let core = self.core;
         let keys: Keys = names.iter().map(|name| (core.shard_of(name), core.hash(name))).collect();
-        let hashes = hashes_of(&keys);
+        self.begin_holding(&keys)
+    }
+
+    /// [`Access::begin_with_keys`] with those of [`Access::keys_for_rerun`].
+    ///
+    /// # Errors
+    /// One of the keys stayed in use past the timeout.
+    pub fn begin_again(&mut self, keys: &UsedKeys) -> Result<(), Contended> {
+        self.publish_clock();
+        self.begin_holding(&keys.0)
+    }
+
+    fn begin_holding(&mut self, keys: &[(u16, u32)]) -> Result<(), Contended> {
+        self.keep_locked(false);
+        let core = self.core;
+        let hashes = hashes_of(keys);
         // Transactions take turns if they share keys, not shards. Those that share most of their
         // keys probably have the same lowest hash.
         self.locking.add(hashes.iter().min().map(|hash| *hash as u16).as_slice());
@@ -97,8 +119,8 @@ impl<'e> Access<'e> {
             return Err(Contended);
         }
         let mut held = Box::new(HeldKeys { core, keys: Keys::new(), declared: 0 });
-        held.add(&keys, &mut self.take_unreserved(&shards_of(&keys), Scope::Keys(&hashes))?);
-        for &(shard, hash) in &keys {
+        held.add(keys, &mut self.take_unreserved(&shards_of(keys), Scope::Keys(&hashes))?);
+        for &(shard, hash) in keys {
             if core.keyspace.views()[usize::from(shard)].unsettled.any() {
                 self.give_way(shard, Some(hash))?;
             }

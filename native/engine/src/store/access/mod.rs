@@ -53,7 +53,7 @@ mod write_back;
 
 use durable_keys::DurableKeys;
 pub use follower::FollowerRead;
-pub use held_keys::MAX_HELD_KEYS;
+pub use held_keys::{MAX_HELD_KEYS, UsedKeys};
 use locks::{Keeping, KeptLock, LockedKeys};
 pub use locks::{LockUsage, Locked};
 pub(crate) use log_order::LogOrderEntry;
@@ -252,6 +252,7 @@ impl<'e> Access<'e> {
     /// The time that expiry times are compared with: the batch's clock, or 0 during a replay.
     #[inline]
     pub fn expiry_clock_ms(&self) -> u64 {
+        self.order.has_read_expiry_clock.set(true);
         self.now_ms.min(self.clock_ms)
     }
 

@@ -4,18 +4,22 @@
 //! At its end, all shards are locked just long enough to take those notes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ferric_runtime::sim::probe::{self, is_broken};
+use ferric_runtime::{thread, time};
 
 use super::Access;
 use super::locks::ShardReadGuard;
-use super::order::Role;
+use super::order::{Restart, Role};
 use crate::format::error::{Contended, ReadError};
 use crate::format::meta::End;
 use crate::keyspace::shard::{Lister, NameFilter, Scope, Shard};
 
 /// Number of keys that a listing visits per call of the scan.
 const KEYS_PER_STEP: usize = 1024;
+/// How often a finished listing checks whether a woken client has used its key.
+const PROMISE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 type Name = Box<[u8]>;
 
@@ -30,6 +34,21 @@ impl<'e> Access<'e> {
             self.give_way(number, None)?;
         }
         Ok(shards)
+    }
+
+    /// [`Access::hold_all`] after work that a restart would repeat. It waits for promised keys, but
+    /// only up to the lock timeout, because their clients may need this thread.
+    fn hold_all_when_settled(&mut self) -> Result<Vec<ShardReadGuard<'e>>, Contended> {
+        let began = time::now();
+        loop {
+            let held = self.hold_all();
+            if held.is_ok() || self.lock_timeout.is_none_or(|limit| time::since(began) >= limit) {
+                return held;
+            }
+            if self.prepare_restart().ok_or(Contended)? == Restart::Later {
+                self.unpinned(|| thread::sleep(PROMISE_POLL_INTERVAL));
+            }
+        }
     }
 
     /// Call before a client is shown that a key has expired which stays in its locked shard. False
@@ -126,7 +145,7 @@ impl<'e> Access<'e> {
         let mut keys = keys?;
         keys.sort_unstable_by_key(|(end, _)| end.at_ms.wrapping_sub(1));
         let changes = loop {
-            let shards = self.hold_all()?;
+            let shards = self.hold_all_when_settled()?;
             self.read_clock();
             let mut noted = lister.changes();
             let changes = noted.as_mut().filter(|_| began_at == Some(arranged_at(&shards[0])));

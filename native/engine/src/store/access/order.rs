@@ -2,9 +2,12 @@
 //!
 //! - **Its time** must be the [latest](CommandClock) when it gets them. Otherwise it restarts with
 //!   that time, and keeps its locks meanwhile. A transaction reads the clock when it has begun.
+//!   A long command that has not read the clock goes on instead, so that its work is not repeated.
 //! - **It gives way** to the blocked client to which one of its keys is [promised](Promise).
 //! - **Its write** passes the caller's gate, if the command may have been admitted long before.
 //! - **Its changes** stay locked and [hidden](Hidden) until the caller has reported them.
+
+use std::cell::Cell;
 
 use ferric_runtime::sim::probe::{self, is_broken};
 
@@ -61,6 +64,8 @@ pub(super) struct Order<'e> {
     /// The command has restarted with its locks, so its next lock is not examined.
     has_its_place: bool,
     has_priority: bool,
+    /// Set until [`Access::forget_clock`], so that short commands need not clear it.
+    pub(super) has_read_expiry_clock: Cell<bool>,
     refusal: Option<Refusal>,
     /// A write has to pass the gate, or to be hidden.
     guards_writes: bool,
@@ -80,6 +85,7 @@ impl Default for Order<'_> {
             reading_ms: 0,
             has_its_place: false,
             has_priority: false,
+            has_read_expiry_clock: Cell::new(false),
             refusal: None,
             guards_writes: false,
             hides_writes: false,
@@ -156,6 +162,15 @@ impl<'e> Access<'e> {
     pub fn stop_at_first_lock(&mut self) {
         self.order.reading_ms = NO_READING;
         self.depend_on_clock();
+    }
+
+    /// Declares that the running command has kept no reading of the clock. If it is a long one, its
+    /// next lock advances the clock without a restart.
+    pub fn forget_clock(&mut self) {
+        if self.order.role == Role::Command && self.order.reading_ms != NO_READING {
+            self.uses_clock.set(false);
+            self.order.has_read_expiry_clock.set(false);
+        }
     }
 
     /// Whether reads wait for a key's holder, because their result depends on when they happen.
@@ -265,7 +280,8 @@ impl<'e> Access<'e> {
         } else if self.is_behind() && self.transaction.is_none() && self.order.role >= Role::Writer
         {
             self.advance();
-            if self.order.role == Role::Command {
+            let has_read_clock = self.uses_clock.get() || self.order.has_read_expiry_clock.get();
+            if self.order.role == Role::Command && (has_read_clock || !self.blocking) {
                 probe::mark("a command restarted with its locks");
                 self.stop_at_first_lock();
                 self.order.has_its_place = true;
@@ -347,6 +363,18 @@ impl<'e> Access<'e> {
 }
 
 impl Locked<'_, '_> {
+    /// The time at which the command takes effect. Reading it only now saves a long command from
+    /// repeating the work that precedes its lock.
+    pub fn now_ms(&self) -> u64 {
+        self.access.depend_on_clock();
+        self.access.now_ms()
+    }
+
+    /// The same for [`Access::expiry_clock_ms`].
+    pub fn expiry_clock_ms(&self) -> u64 {
+        self.access.expiry_clock_ms()
+    }
+
     /// To be called before the log is changed.
     #[inline(always)]
     pub(super) fn begin_write(&mut self) -> Result<(), WriteError> {

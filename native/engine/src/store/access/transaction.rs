@@ -20,7 +20,7 @@ use ferric_runtime::sim::probe::{self, is_broken};
 use smallvec::SmallVec;
 
 use super::flush_swap::Arrangement;
-use super::held_keys::HeldKeys;
+use super::held_keys::{HeldKeys, UsedKeys};
 use super::locks::{LockedShards, ascending};
 use super::pending::{Change, Pending, Value};
 use super::pending_memory::PendingMemory;
@@ -68,6 +68,8 @@ pub(super) struct Transaction<'e> {
     /// The clock had advanced when it exchanged its keys for shards.
     pub(super) has_locked_late: bool,
     follows_later_command: bool,
+    /// Its commit has been refused for that reason.
+    is_outdated: bool,
     /// The pending flushes and swaps, if any.
     arrangement: Option<Arrangement>,
     pending: Pending,
@@ -105,6 +107,7 @@ impl<'e> Transaction<'e> {
             has_shared_shards: false,
             has_locked_late: false,
             follows_later_command: false,
+            is_outdated: false,
             arrangement: None,
             pending: Pending::default(),
             bytes: 0,
@@ -409,6 +412,13 @@ impl<'e> Access<'e> {
         self.transaction.as_ref().is_some_and(|transaction| transaction.has_met_reserved_key)
     }
 
+    /// The held keys, if the commit has failed only because some were taken too late. A run that
+    /// begins with them does not need all shards.
+    pub fn keys_for_rerun(&self) -> Option<UsedKeys> {
+        let transaction = self.transaction.as_ref().filter(|it| it.is_outdated)?;
+        Some(transaction.held.as_ref()?.used())
+    }
+
     /// Ends the transaction without any effect. Returns true if it needed keys whose shards it had
     /// not locked: it has to be run again with all shards locked.
     pub fn roll_back(&mut self) -> bool {
@@ -429,6 +439,7 @@ impl<'e> Access<'e> {
             && !is_broken("a script keeps its time after a later command")
         {
             probe::mark("a transaction restarted for its time");
+            transaction.is_outdated = true;
             return Err(ReadError::from(transaction.note_conflict()).into());
         }
         if self.holds_keys() {

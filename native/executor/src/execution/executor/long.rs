@@ -82,6 +82,7 @@ impl Batch<'_> {
         let outcome = memory::limited(memory::refusable_alone(entry, args), || {
             memory::charge_arguments(entry, args)?;
             self.start(entry);
+            self.access.forget_clock();
             let mut invoked = self.invoke(entry, args, true, None);
             if invoked.0 == Err(Fault::Rerun(Rerun::Contended)) {
                 invoked = self.restart((entry, args), true, mark);

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use ferric_engine::MAX_HELD_KEYS;
 use ferric_engine::account::{Refusable, SMALL_WORK_BYTES};
+use ferric_engine::{MAX_HELD_KEYS, UsedKeys};
 use ferric_lua::{End, Failure, Run, Stop};
 use ferric_runtime::time;
 
@@ -62,6 +62,7 @@ pub fn run(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Outcome {
             }
             Err(fault) => {
                 let is_temporary = ctx.access.has_met_reserved_key();
+                let used_keys = ctx.access.keys_for_rerun();
                 let too_narrow = ctx.access.roll_back();
                 ctx.events.truncate(0);
                 ctx.caller.session.restore_checkpoint(before);
@@ -72,12 +73,18 @@ pub fn run(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Outcome {
                     return Err(fault);
                 }
                 hints.wide.fetch_or(!is_temporary, Relaxed);
-                if !is_declared {
-                    // In a new batch, because keys may have expired since this one read the clock.
-                    ctx.caller.session.running.needs_all_shards = true;
-                    return Err(Fault::Rerun(Rerun::Paused));
+                if is_declared {
+                    locking = Locking::choose(ctx, call, true);
+                    continue;
                 }
-                locking = Locking::choose(ctx, call, true);
+                let running = &mut ctx.caller.session.running;
+                running.thaw_subscriptions();
+                let is_first = !std::mem::replace(&mut running.needs_all_shards, true);
+                match used_keys {
+                    Some(keys) if is_first && ctx.long => locking = Locking::Used(keys),
+                    // In a new batch, because keys may have expired since this one read the clock.
+                    _ => return Err(Fault::Rerun(Rerun::Paused)),
+                }
             }
         }
     }
@@ -89,6 +96,8 @@ enum Locking {
     Declared(Shards),
     /// Its declared keys, and each other key from its first use.
     Keys,
+    /// The same, but all keys of its previous run count as declared.
+    Used(UsedKeys),
     /// All shards. Such a run never has to be repeated for a lock.
     Everything,
 }
@@ -122,6 +131,7 @@ impl Locking {
         match self {
             Locking::Declared(shards) => shards.begin(ctx.access),
             Locking::Keys => Ok(ctx.access.begin_with_keys(call.keys)?),
+            Locking::Used(keys) => Ok(ctx.access.begin_again(&keys)?),
             Locking::Everything => Ok(ctx.access.begin(None)?),
         }
     }
