@@ -1,16 +1,22 @@
 //! One test for each fault in the order of events. [`super::histories`] searches for more.
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use ferric_engine::io::sim::SimIo;
+use ferric_resp::Value;
 use ferric_runtime::sim::{self, probe};
 use ferric_runtime::thread;
 
+use crate::base::clock::steady_ms;
+use crate::base::control::{Control, POLL_AGAIN};
 use crate::base::progress::Next;
 use crate::node::session::Session;
-use crate::state::clients::orphans::Orphan;
-use crate::testing::local_peer;
-use crate::testing::store::{Store, command, open, proceed, text};
+use crate::state::clients::orphans::{MAX_EXAMINED_BYTES, Orphan};
+use crate::testing::store::{Store, command, open, open_with, proceed, text};
+use crate::testing::{encode, local_peer};
 
 /// What each command of a script or transaction takes.
 const STEP: Duration = Duration::from_millis(100);
@@ -318,4 +324,202 @@ fn keys_shows_one_moment_whenever_a_rename_or_a_swap_happens() {
             });
         }
     }
+}
+
+/// One call of the executor, as on an event loop. Returns its output and what has to follow.
+fn step(store: &Store, session: &mut Session, input: &[u8]) -> (String, Next) {
+    let mut out = Vec::new();
+    let next = store.server.execute(session, input, &mut out, false).next;
+    (String::from_utf8_lossy(&out).into_owned(), next)
+}
+
+/// A script whose loop makes it a long command.
+fn long_script(source: &str, keys: &str) -> Vec<u8> {
+    let source = format!("for i=1,2e7 do end {source}").replace(' ', "\t");
+    command(&format!("EVAL {source} {} {keys}", keys.split(' ').count()))
+}
+
+#[test]
+fn a_later_job_skips_a_woken_worker_that_has_not_run_in_time() {
+    simulate("PING", |store| {
+        let [_first, mut second] = hand_over_job(store);
+        assert_eq!(say(store, "RPUSH jobs two"), "2");
+        assert_eq!(finish(store, &mut second, b""), "jobs one");
+        assert_eq!(step(store, &mut connect(store), b"LLEN jobs\r\n").0, ":1\r\n");
+    });
+}
+
+#[test]
+fn housekeeping_passes_on_the_job_of_a_worker_that_has_not_run_in_time() {
+    for has_tried in [false, true] {
+        simulate("PING", |store| {
+            let [mut first, mut second] = hand_over_job(store);
+            if has_tried {
+                let mut holder = store.server.engine().enter(store.server.engine().clock_ms());
+                holder.begin_with_keys(&[b"active"]).expect("there is no timeout");
+                assert_eq!(step(store, &mut first, b"").1, Next::Long);
+            }
+            for reply in ["(blocked)", "jobs one"] {
+                thread::sleep(Duration::from_secs(2));
+                store.server.dismiss(steady_ms());
+                assert_eq!(finish(store, &mut second, b""), reply, "{has_tried}");
+            }
+            assert_eq!(finish(store, &mut first, b""), "(blocked)");
+        });
+    }
+}
+
+#[test]
+fn a_slow_script_that_runs_again_for_its_time_leaves_other_keys_free() {
+    simulate("SET lock first", |store| {
+        let source = "redis.call('GET','a') return redis.call('SET','lock',2,'NX','PX',1000)";
+        let reply = beside(store, &mut connect(store), &long_script(source, "a b c d e f"), || {
+            say(store, "DEL lock");
+            thread::sleep(2 * STEP);
+            assert!(probe::take_marks().contains_key("a transaction restarted for its time"));
+            assert_eq!(step(store, &mut connect(store), b"SET other 1\r\n").0, "+OK\r\n");
+        });
+        assert_eq!(reply, "+OK\r\n");
+        assert_eq!(say(store, "PTTL lock"), "800");
+    });
+}
+
+#[test]
+fn a_large_value_is_built_once_although_the_clock_advances() {
+    let numbers: Vec<_> = (0..9000).map(|number| number.to_string()).collect();
+    let json = format!("[{}]", numbers.join(","));
+    simulate(&format!("SET source {json}"), |store| {
+        let dumped = proceed(store, &mut connect(store), &command("DUMP source"));
+        let Some(Value::Bulk(payload)) = dumped else { panic!("{dumped:?}") };
+        for (input, min_ttl) in [
+            (command(&format!("JSON.SET k $ {json}")), -1),
+            (encode(&[b"RESTORE", b"k", b"1000", &payload]), 950),
+            (encode(&[b"RESTORE", b"k", b"1000", &payload, b"REPLACE"]), 950),
+        ] {
+            say(store, "DEL k");
+            probe::set_delays(Some(Box::new(|place| (place == "before a lock").then_some(STEP))));
+            probe::take_marks();
+            let mut out = Vec::new();
+            let is_done = AtomicBool::new(false);
+            thread::scope(|scope| {
+                scope.spawn(|| {
+                    while !is_done.load(SeqCst) {
+                        say(store, "PING");
+                        thread::sleep(STEP / 4);
+                    }
+                });
+                store.server.execute(&mut connect(store), &input, &mut out, true);
+                is_done.store(true, SeqCst);
+                probe::set_delays(None);
+            });
+            assert_eq!(out, b"+OK\r\n");
+            assert!(!probe::take_marks().contains_key("a command restarted with its locks"));
+            assert!(say(store, "PTTL k").parse::<i64>().expect("a number") >= min_ttl);
+        }
+    });
+}
+
+#[test]
+fn a_closed_connection_keeps_no_keys_for_what_its_user_may_not_run() {
+    simulate("ACL SETUSER ann on nopass ~a* +set; ACL SETUSER bob on nopass ~* +get", |store| {
+        let too_long = "x".repeat(MAX_EXAMINED_BYTES + 1);
+        for (user, input, is_empty) in [
+            ("ann", "FLUSHALL\r\nSET b 1\r\n", true),
+            ("ann", "SET a 1\r\n", false),
+            ("ann", "AUTH default any\r\nSET b 1\r\n", false),
+            ("ann", &too_long, false),
+            ("bob", &too_long, true),
+        ] {
+            let mut closed = connect(store);
+            finish(store, &mut closed, &command(&format!("AUTH {user} any")));
+            let mut keys = closed.footprint().expect("logged in");
+            keys.add_input(input.as_bytes());
+            assert_eq!(keys.is_empty(), is_empty, "{user}: {input:.40}");
+        }
+    });
+}
+
+#[test]
+fn a_closed_connection_keeps_no_keys_for_megabytes_of_reads() {
+    simulate("PING", |store| {
+        let mut keys = connect(store).footprint().expect("logged in");
+        let reads = command(&format!("GET {}", "k".repeat(10_000))).repeat(300);
+        reads.chunks(2 << 20).for_each(|part| keys.add_input(part));
+        assert!(keys.is_empty());
+        command("SET k 1").chunks(9).for_each(|part| keys.add_input(part));
+        assert!(!keys.is_empty());
+    });
+}
+
+#[test]
+fn a_recount_delays_only_the_subscribers_of_its_channels_and_only_until_it_is_busy() {
+    simulate("PING", |store| {
+        let [mut subscriber, mut client] = [(); 2].map(|()| connect(store));
+        let publish = long_script("return redis.call('PUBLISH','c','m')", "k");
+        let join = || drop(finish(store, &mut subscriber, &command("SUBSCRIBE c")));
+        assert_eq!(beside(store, &mut client, &publish, join), "");
+        let reply = beside(store, &mut client, b"", || {
+            let next = |line| step(store, &mut connect(store), &command(line)).1;
+            assert_eq!(next("SUBSCRIBE other"), Next::Read);
+            assert_eq!(next("PSUBSCRIBE o*"), Next::Read);
+            assert_eq!(next("SUBSCRIBE other c"), Next::Control(POLL_AGAIN));
+            assert_eq!(next("PSUBSCRIBE c*"), Next::Control(POLL_AGAIN));
+            say(store, "CONFIG SET busy-reply-threshold 1");
+            assert!(say(store, "SUBSCRIBE c").starts_with("BUSY"));
+        });
+        assert_eq!(reply, ":1\r\n");
+    });
+}
+
+#[test]
+fn a_client_that_also_disconnects_itself_waits_for_the_fence() {
+    for (line, reply) in
+        [("CLIENT KILL USER ann SKIPME no", ":2\r\n"), ("ACL DELUSER ann", ":1\r\n")]
+    {
+        simulate("ACL SETUSER ann on nopass ~* +@all", |store| {
+            let [mut writer, mut admin] = [(); 2].map(|()| connect(store));
+            finish(store, &mut writer, &command("AUTH ann any"));
+            finish(store, &mut admin, &command("AUTH ann any"));
+            let mut delay = Some(STEP);
+            probe::set_delays(Some(Box::new(move |at| delay.take_if(|_| at == "before a write"))));
+            thread::scope(|scope| {
+                scope.spawn(|| step(store, &mut writer, b"SET k 1\r\n"));
+                thread::sleep(STEP / 2);
+                let waiting =
+                    store.server.execute(&mut admin, &command(line), &mut Vec::new(), true);
+                assert_eq!(waiting.next, Next::Control(POLL_AGAIN), "{line}");
+            });
+            assert_eq!(step(store, &mut admin, b""), (reply.into(), Next::Control(Control::Close)));
+        });
+    }
+}
+
+#[test]
+fn a_pause_waits_for_a_background_write_that_has_passed_its_gate() {
+    sim::run(1, || {
+        let mut store = open_with(SimIo::new(), |options| options.maintenance = true);
+        store.write("HSET h f 1 g 1; HPEXPIRE h 20 FIELDS 1 f");
+        let has_passed = Arc::new(AtomicBool::new(false));
+        let noted = Arc::clone(&has_passed);
+        probe::set_delays(Some(Box::new(move |place| {
+            (place == "after the background gate" && !noted.swap(true, SeqCst))
+                .then_some(100 * STEP)
+        })));
+        thread::sleep(50 * STEP);
+        assert!(has_passed.load(SeqCst));
+        assert_eq!(say(&store, "CLIENT PAUSE 60000 WRITE"), "OK");
+        let written = store.server.engine().written();
+        thread::sleep(100 * STEP);
+        assert_eq!(store.server.engine().written(), written);
+    });
+}
+
+#[test]
+fn keys_keeps_its_scan_while_a_woken_worker_takes_its_job() {
+    simulate("PING", |store| {
+        let [mut first, _second] = hand_over_job(store);
+        let take = || assert_eq!(finish(store, &mut first, b""), "one");
+        let reply = beside(store, &mut connect(store), &command("KEYS *"), take);
+        assert_eq!(reply, "*1\r\n$6\r\nactive\r\n");
+    });
 }
