@@ -93,9 +93,11 @@ impl Cells {
             return false;
         }
         while !bytes.is_empty() {
-            let chunk = &mut self.chunk_mut(at / CHUNK)[at % CHUNK..];
-            let (part, rest) = bytes.split_at(chunk.len().min(bytes.len()));
-            chunk[..part.len()].copy_from_slice(part);
+            let (part, rest) = bytes.split_at((CHUNK - at % CHUNK).min(bytes.len()));
+            // Redis's encodings spell out the chunks that were never written.
+            if self.chunk(at / CHUNK).is_some() || *part != ZEROS[..part.len()] {
+                self.chunk_mut(at / CHUNK)[at % CHUNK..][..part.len()].copy_from_slice(part);
+            }
             (at, bytes) = (at + part.len(), rest);
         }
         true

@@ -191,3 +191,18 @@ fn a_full_copy_replaces_a_corrupt_page() {
     standby.server.engine().tidy_pages();
     assert_equal(&source, &standby.restarted());
 }
+
+#[test]
+fn a_sparse_filter_stays_small_on_a_standby() {
+    let items = Vec::from_iter((0..50).map(|n| n.to_string())).join(" ");
+    let (source, standby, _) =
+        pair(&format!("BF.RESERVE used 0.01 4000000; BF.MADD used {items}"), "PING");
+    pass(&source, &standby, "BF.RESERVE b 0.01 500000000; BF.ADD b x; CF.RESERVE c 1000000");
+    pass(&source, &standby, "CF.ADD c x; CMS.INITBYDIM m 100000 4; CMS.INCRBY m x 1");
+    for key in ["used", "b", "c", "m"] {
+        let [original, copy] = [&source, &standby].map(|rig| -> u64 {
+            rig.run(&format!("MEMORY USAGE {key}"))[1..].trim().parse().expect("a size")
+        });
+        assert!(copy < original + (64 << 10), "{key}: {copy} bytes for {original}");
+    }
+}
