@@ -113,7 +113,7 @@ pub enum WriteError {
     /// The key has no object that could be patched: the command has not read it first.
     #[error("the key has no object")]
     NoObject,
-    /// This store is a follower: only the leader takes writes.
+    /// This store is a follower: only its leader or its source writes to it.
     #[error("this node is not the leader")]
     Following,
     /// The store is closed.

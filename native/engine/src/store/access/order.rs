@@ -67,8 +67,9 @@ pub(super) struct Order<'e> {
     /// Set until [`Access::forget_clock`], so that short commands need not clear it.
     pub(super) has_read_expiry_clock: Cell<bool>,
     refusal: Option<Refusal>,
-    /// A write has to pass the gate, or to be hidden.
+    /// A write has to pass the gate, to be hidden, or to be refused.
     guards_writes: bool,
+    is_read_only: bool,
     hides_writes: bool,
     gate: Option<Gate<'e>>,
     pub(super) hidden: Vec<Hidden<'e>>,
@@ -88,6 +89,7 @@ impl Default for Order<'_> {
             has_read_expiry_clock: Cell::new(false),
             refusal: None,
             guards_writes: false,
+            is_read_only: false,
             hides_writes: false,
             gate: None,
             hidden: Vec::new(),
@@ -307,8 +309,18 @@ impl<'e> Access<'e> {
     /// Sets what is asked before each write and commit. If it refuses, those fail with
     /// [`WriteError::Busy`].
     pub fn set_gate(&mut self, gate: Option<Gate<'e>>) {
-        self.order.guards_writes = self.order.hides_writes || gate.is_some();
+        self.order.guards_writes = self.order.hides_writes || self.order.is_read_only || gate.is_some();
         self.order.gate = gate;
+    }
+
+    /// If the store [has a source](Access::has_source) now, changes of its databases fail with
+    /// [`WriteError::Following`] for as long as it has one. Call it between commands.
+    #[inline]
+    pub fn leave_writes_to_source(&mut self) {
+        if self.has_source() {
+            self.order.is_read_only = true;
+            self.order.guards_writes = true;
+        }
     }
 
     /// Asks the gate before an effect that is no write.
@@ -375,16 +387,26 @@ impl Locked<'_, '_> {
         self.access.expiry_clock_ms()
     }
 
-    /// To be called before the log is changed.
+    /// To be called before the log is changed. `lowest_space` gives the first key space whose
+    /// contents change, if any do.
     #[inline(always)]
-    pub(super) fn begin_write(&mut self) -> Result<(), WriteError> {
+    pub(super) fn begin_write(
+        &mut self,
+        lowest_space: impl FnOnce() -> Option<u16>,
+    ) -> Result<(), WriteError> {
         probe::delay("before a write");
-        if self.access.order.guards_writes { self.guard_write() } else { Ok(()) }
+        if self.access.order.guards_writes { self.guard_write(lowest_space()) } else { Ok(()) }
     }
 
     #[cold]
-    fn guard_write(&mut self) -> Result<(), WriteError> {
+    fn guard_write(&mut self, lowest_space: Option<u16>) -> Result<(), WriteError> {
         self.access.pass_gate()?;
+        if self.access.order.is_read_only
+            && self.access.has_source()
+            && lowest_space.is_some_and(|space| space < self.core().reserved_space())
+        {
+            return Err(WriteError::Following);
+        }
         if self.access.order.hides_writes {
             self.shards.iter().for_each(|(number, _)| self.access.hide(*number));
         }

@@ -50,7 +50,7 @@ impl Locked<'_, '_> {
         let Some(found) = self.locate_part(source, Part::Value)? else { return Ok(false) };
         let Some(base) = self.records_of(source, &found, becomes) else { return Ok(false) };
         let old = self.locate(target)?;
-        self.begin_write()?;
+        self.begin_write(|| Some(target.space))?;
         let value = base.encode();
         let ended = self.newest_record(source, &found).to_le_bytes();
         let mut writes: SmallVec<[Write<'_>; 2]> = SmallVec::new();

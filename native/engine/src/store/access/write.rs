@@ -109,7 +109,7 @@ impl Locked<'_, '_> {
     #[inline(never)]
     fn put_one(&mut self, key: &Key<'_>, meta: Meta, value: &[u8]) -> Result<(), WriteError> {
         check_sizes(key.bytes, value.len())?;
-        self.begin_write()?;
+        self.begin_write(|| Some(key.space))?;
         let (access, shard) = self.parts(key);
         let (core, old) = (access.core, access.find_inline(shard, key, Part::Name)?);
         let space = shard.spaces[usize::from(key.space)].id;
@@ -182,7 +182,7 @@ impl Locked<'_, '_> {
         match ops {
             [Op::Put { key, meta, value }] => self.put_one(key, *meta, value),
             [Op::Patch { key, meta, delta }] => {
-                self.begin_write()?;
+                self.begin_write(|| Some(key.space))?;
                 if self.patch_last(key, *meta, delta)? {
                     return Ok(());
                 }
@@ -217,7 +217,10 @@ impl Locked<'_, '_> {
         plan: Option<&Arrangement>,
         is_unchanged: bool,
     ) -> Result<(), WriteError> {
-        self.begin_write()?;
+        self.begin_write(|| match plan {
+            Some(_) => Some(0),
+            None => ops.iter().map(|op| op.key().space).min().filter(|_| !is_unchanged),
+        })?;
         let arranging = plan.map(|plan| self.begin_arranging(plan));
         let arranging = arranging.as_ref();
         let old = self.old(ops, updates, arranging)?;

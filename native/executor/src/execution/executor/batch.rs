@@ -178,6 +178,7 @@ impl<'c> Batch<'c> {
             true if self.is_http() && !self.session.forward.is_remote => HTTP_LOCK_TIMEOUT,
             true => LONG_LOCK_TIMEOUT,
         };
+        self.protect_standby();
         let Batch { server, access, .. } = self;
         self.session.note_rights();
         if is_live {

@@ -20,7 +20,6 @@ use ferric_values::{Kind, StoredValue};
 use sha1::{Digest as _, Sha1};
 
 use crate::node::context::{Args, Context, Fault, Outcome, Rerun};
-use crate::node::server::permit::READ_ONLY;
 
 /// Keys visited at a time.
 const SCAN_BATCH: usize = 1000;
@@ -95,9 +94,6 @@ pub(super) fn values(ctx: &mut Context<'_, '_>, names: Args<'_>) -> Outcome {
 
 /// `DEBUG RELOAD`: writes every in-memory object as an image, which is read back on its next use.
 pub(super) fn reload(ctx: &mut Context<'_, '_>) -> Outcome {
-    if ctx.access.has_source() {
-        return Err(Fault::error(READ_ONLY));
-    }
     ctx.move_to_worker()?;
     for db in 0..ctx.caller.server.databases() {
         for name in keys(ctx, db)? {

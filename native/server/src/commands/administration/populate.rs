@@ -6,7 +6,6 @@ use ferric_engine::ReadError;
 use ferric_values::string;
 
 use crate::node::context::{Args, Context, Fault, Outcome};
-use crate::node::server::permit::READ_ONLY;
 
 /// Maximum number of keys created on a normal scheduler.
 const MAX_KEYS: usize = 32;
@@ -14,10 +13,6 @@ const MAX_KEYS: usize = 32;
 /// `DEBUG POPULATE count [prefix] [size]`: creates keys `prefix:0`, `prefix:1` … with the values
 /// `value:0` …, truncated or zero-padded to the size. Existing keys are unchanged.
 pub(super) fn populate(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    // DEBUG is no write command, so the permission check lets it pass.
-    if ctx.access.has_source() {
-        return Err(Fault::error(READ_ONLY));
-    }
     let count = parse_i64_or_fault(args[0])?;
     let prefix = args.get(1).copied().unwrap_or(b"key");
     let size = args.get(2).map(|size| parse_size(size)).transpose()?;

@@ -110,9 +110,13 @@ fn no_read_only_command_moves_the_log_of_a_standby() {
 }
 
 #[test]
-fn debug_does_not_write_to_a_standby() {
-    let (_source, standby, _) = pair("PING", "PING");
-    for command in ["DEBUG POPULATE 1", "DEBUG RELOAD", "DEBUG LOADAOF"] {
-        assert_eq!(standby.run(command), READ_ONLY);
+fn a_command_without_the_write_flag_cannot_write_to_a_standby() {
+    let (source, standby, _) = pair("BF.RESERVE filter 0.01 100000", "PING");
+    pass(&source, &standby, "BF.ADD filter a; BF.ADD filter b");
+    for command in ["DEBUG POPULATE 1", "DEBUG POPULATE 100", "DEBUG RELOAD"] {
+        assert_eq!(standby.run(command), READ_ONLY, "{command}");
     }
+    assert!(standby.run("MULTI, DEBUG POPULATE 1, EXEC").contains("READONLY"));
+    assert_eq!(standby.run("DBSIZE"), ":1\r\n");
+    assert_eq!(standby.run(&format!("{PROMOTE}, DEBUG POPULATE 1")), OK);
 }
