@@ -1,5 +1,6 @@
 """`ferricstore switchover`, and what the tools say of a source and its followers."""
 
+import shutil
 import socket
 import subprocess
 from collections.abc import Callable
@@ -55,7 +56,7 @@ def test_a_switchover_is_tried_cancelled_finished_and_repeated(server: Servers) 
     # An earlier run has got as far as the fence, and the standby lacks the last write.
     link.route([])
     old.client()("INCR", "n")
-    name = new.client()("FERRICSTORE.FOLLOW", "SWITCH", "STATUS")[1]
+    name = new.client()("FERRICSTORE.FOLLOW", "SWITCH", "STATUS")[1] + f"@{HOST}:{new.port}"
     old.client()("FERRICSTORE.FOLLOW", "SWITCH", "FENCE", name, HOST, new.port)
     status, text = tool(old, *switchover, "--timeout", 1)
     assert status == 2 and "accepts writes again" in text
@@ -71,6 +72,28 @@ def test_a_switchover_is_tried_cancelled_finished_and_repeated(server: Servers) 
     new.stop()
     assert old.client()("GET", "n") == "6"
     assert old.client().info()["migration_full_syncs"] == "0"
+
+
+def test_a_copy_from_the_middle_of_a_switchover_does_not_take_over(server: Servers) -> None:
+    old, new, copy = (server(serve_replicas="on") for _ in range(3))
+    old.launch().connect()
+    attach(new.launch(), old.port)
+    # The source cannot reach its successor, and so stays fenced for it.
+    link = Balancer([])
+    follow = ("--follow", f"{HOST}:{link.port}")
+    switch = ("FERRICSTORE.FOLLOW", "SWITCH")
+    new.client()(*switch, "CLAIM")
+    name = new.client()(*switch, "STATUS")[1] + f"@{HOST}:{new.port},{HOST}:{link.port}"
+    old.client()(*switch, "FENCE", name, HOST, link.port)
+    new.kill()
+    shutil.copytree(new.directory, copy.directory)
+    for node in (new, copy):
+        node.launch().connect()
+    status, text = tool(old, "switchover", old.port, copy.port, *follow)
+    assert status == 2 and "fenced for another server" in text
+    link.route([new.port])
+    assert tool(old, "switchover", old.port, new.port, *follow)[0] == 0
+    expect_read_only(copy)
 
 
 def test_a_refused_switchover_does_not_advise_a_forced_promotion(server: Servers) -> None:

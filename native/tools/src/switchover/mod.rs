@@ -92,9 +92,11 @@ impl Switchover {
             "" => Err(format!("{} itself follows a server; name the source first", self.a).into()),
             fenced if fenced == successor => Ok(()),
             other => {
-                // Neither a repetition nor lifting the fence would be good advice.
+                // The usual advice is about B, which is not the server that may accept writes.
                 self.may_be_fenced = false;
-                let remedy = "finish that switchover, with the addresses that began it";
+                let remedy = "finish that switchover, with the addresses that began it. If that \
+                    server is lost, or has moved and is still a standby, keep it from taking \
+                    over, and send the source FERRICSTORE.FOLLOW STOP FORCE";
                 Err(format!("{} is fenced for another server, {other}; {remedy}", self.a).into())
             }
         }

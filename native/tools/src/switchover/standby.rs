@@ -13,7 +13,7 @@ pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
     if standby.get("id") == "0" {
         return finish(run, source, &standby);
     }
-    run.check_source(source, standby.get("name"))?;
+    run.check_source(source, &successor_name(run, &standby))?;
     if !standby.get("obstacle").is_empty() {
         return Err(refusal(&run.b, standby.get("obstacle")).into());
     } else if standby.get("followed") != source.get("history") {
@@ -47,8 +47,17 @@ pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
         Err(error) => Err(refusal(&run.b, &error).into()),
     };
     let withdraw = |run: &mut Switchover| run.b.ask(&[COMMAND, "RESUME"]).map(drop);
-    run.hand_over([standby.get("name"), standby.get("id")], &promote, &withdraw)?;
+    run.hand_over([&successor_name(run, &standby), standby.get("id")], &promote, &withdraw)?;
     await_reversal(run)
+}
+
+/// A copy of the standby's directory from after its claim looks like the standby after a crash.
+/// Only their addresses tell them apart: the one in this command, and the one that A follows.
+fn successor_name(run: &Switchover, standby: &Fields) -> String {
+    let mut addresses = vec![run.b.to_string(), run.options.follow.source.to_string()];
+    addresses.dedup();
+    let name = format!("{}@{}", standby.get("name"), addresses.join(","));
+    name.replace(|it: char| !it.is_ascii_graphic(), "_")
 }
 
 /// A promotion's refusal offers STOP FORCE, which here would leave both servers writable.

@@ -303,8 +303,12 @@ fn store(
         position.is_ahead = shown.is_ahead;
         position.may_copy = shown.may_copy;
     }
+    let earlier_id = records.as_ref().map_or(0, |it| it.position.id);
     let Some(Records { source, position }) = edit(records)? else { return Ok(None) };
-    let id = position.id & switch::CLAIM_MASK | fastrand::u64(1..=!switch::CLAIM_MASK);
+    let id = match position.id {
+        claimed if claimed != 0 && claimed != earlier_id => claimed,
+        id => id & switch::CLAIM_MASK | fastrand::u64(1..=!switch::CLAIM_MASK),
+    };
     let timeline = server.engine().timeline().0;
     let records = Records { source, position: Position { id, timeline, ..position } };
     keys.write(&mut locked, Some(records.clone()))?;

@@ -1,7 +1,7 @@
 //! FERRICSTORE.FOLLOW SWITCH: the steps of `ferricstore switchover`.
 //!
 //! ```text
-//!  standby  CLAIM   takes a name that no copy of its directory has
+//!  standby  CLAIM   takes a name that no earlier copy of its directory has
 //!  source   FENCE   refuses writes from now on, also after a restart
 //!  source   SEAL    logs a ticket, which reaches the followers after the last write
 //!  standby  ACCEPT  takes over if it has that ticket, and stores it with its own position
@@ -33,7 +33,7 @@ use crate::state::replicas::history::{self, Succession};
 
 /// The start of a successor's name if that is a Redis replica.
 const REDIS: &str = "redis:";
-const MAX_NAME_BYTES: usize = 300;
+const MAX_NAME_BYTES: usize = 1024;
 /// The bits of a [`Position::id`] that only CLAIM changes.
 pub(super) const CLAIM_MASK: u64 = u64::MAX << 32;
 
@@ -100,16 +100,18 @@ fn status(ctx: &mut Context<'_, '_>) -> Outcome {
 }
 
 /// `CLAIM`, only while the source is not fenced. The name depends on the process, so that two runs
-/// for one standby agree. It is stored, so that the fence still names the standby after a restart.
+/// for one standby agree, and on the rest of the ID, which a cancellation changes. It is stored, so
+/// that the fence still names the standby after a restart.
 fn claim(ctx: &mut Context<'_, '_>) -> Outcome {
     let mut hasher = DefaultHasher::new();
     ctx.caller.server.run_id().hash(&mut hasher);
-    let claim = hasher.finish() & CLAIM_MASK;
     change(ctx, |records| {
         let is_following = |it: &Position| it.is_standby && it.link != Link::Stopped;
         let mut records = records.filter(|it| is_following(&it.position)).ok_or(CONFLICT)?;
-        let earlier = std::mem::replace(&mut records.position.id, claim);
-        Ok((earlier & CLAIM_MASK != claim).then_some(records))
+        let rest = records.position.id & !CLAIM_MASK;
+        rest.hash(&mut hasher);
+        let id = hasher.finish() & CLAIM_MASK | rest;
+        Ok((std::mem::replace(&mut records.position.id, id) != id).then_some(records))
     })?;
     ctx.reply.ok();
     Ok(())

@@ -123,3 +123,14 @@ fn a_fence_for_a_standby_does_not_admit_a_copy_of_its_directory() {
     succeed(&standby, &format!("{claim}; {RESUME}"));
     assert_eq!(fence(&source, &standby.restarted()), OK);
 }
+
+#[test]
+fn a_copy_from_after_a_cancelled_switchover_does_not_share_the_next_name() {
+    let (source, standby, _) = pair("PING", "CONFIG SET serve-replicas yes");
+    succeed(&standby, &format!("{SWITCH} CLAIM; {RESUME}"));
+    commit(&standby);
+    let copy = on(standby.disk.volume_snapshot());
+    succeed(&standby, &format!("{SWITCH} CLAIM"));
+    assert_eq!(fence(&source, &standby), OK);
+    assert!(fence(&source, &copy).contains("does not fit"));
+}
