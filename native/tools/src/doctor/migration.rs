@@ -29,7 +29,8 @@ fn of_followers(line: &str) -> Option<Finding> {
         ("absent_replicas", names) if !names.is_empty() => {
             Some(Finding::new("followers", format!("stopped or gone: {names}")).problem(
                 "See INFO replication there. Forget a standby with FERRICSTORE.CONSUMER DEL, and a \
-             replica with CONFIG SET serve-replicas yes.",
+                 replica with CONFIG SET serve-replicas yes, which also allows overwriting the \
+                 replicas that have restarted.",
             ))
         }
         (_, link) if link.contains(",state=stopped,") => Some(

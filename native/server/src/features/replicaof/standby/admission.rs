@@ -19,8 +19,8 @@ const NOT_FINALIZED: &str = "a standby needs cluster version 5: upgrade all of i
     bin/ferricstore cluster finalize";
 const FOLLOWING_SOURCE: &str = "the source itself follows a server, perhaps this one; run \
     REPLICAOF NO ONE on the one that is to accept writes, and FERRICSTORE.FOLLOW RESUME on the other";
-const OPEN: &str = "the source needs a login, and this server would show its data without one; \
-    set a password here, and run FERRICSTORE.FOLLOW RESUME";
+const OPEN: &str = "the source needs a login, and this server shows what it has copied without \
+    one; set a password here, and run FERRICSTORE.FOLLOW RESUME";
 
 /// Withdraws a consent that was given while another history answered.
 pub(crate) fn note_offer(position: &mut Position, history: &str) {
@@ -47,7 +47,7 @@ pub(crate) fn follow_successor(applier: &mut Applier<'_>, source: &Greeting) -> 
                 .into(),
         ));
     }
-    // A consumer's name lacks the successor's claim.
+    // A consumer's name lacks the successor's claim and address.
     let name = handover.successor.split('.').next().unwrap_or_default();
     super::forget_own_standbys(applier.store(), name)?;
     applier.record(Position {
