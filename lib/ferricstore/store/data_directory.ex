@@ -11,7 +11,7 @@ defmodule FerricStore.Store.DataDirectory do
 
   # What belongs to a server, or to the file system.
   @own ~w(LOCK MEMBER MEMBER.new ORIGIN.archive ORIGIN.node ORIGIN.stamp ORIGIN.tier RESTORING
-          LAST_SAVE STORE.new TIMELINE users.acl settings.conf search lost+found)
+          LAST_SAVE STOPPED STORE.new TIMELINE users.acl settings.conf search lost+found)
   @parts ~w(SEGMENTS segment- merged- checkpoint- spare)
   # Where a cluster node keeps its store, beside its MEMBER file.
   @node_stores ~w(store store-2)

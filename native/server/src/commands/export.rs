@@ -170,7 +170,12 @@ fn serve_replica(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             replicas::standby::position_of(server, it, is_confirmed)?,
             offset.or(Err(SYNTAX))?,
         ),
-        None => Begin::Snapshot { id: id.into(), offset: offset.unwrap_or(0), export: export_for },
+        None => Begin::Snapshot {
+            id: id.into(),
+            offset: offset.unwrap_or(0),
+            listener: replicas::inquiry::listener_of(session),
+            export: export_for,
+        },
     };
     if offset.is_ok_and(|offset| replicas::resume(server, session, &plan, (id, offset))) {
         ctx.reply.simple("CONTINUE");

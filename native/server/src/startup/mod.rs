@@ -72,9 +72,9 @@ pub fn open(mut engine: Options, options: ServerOptions) -> Result<Server, OpenE
     recovered.finish(server.acl().file()).map_err(OpenError::Config)?;
     remove_unfinished_exports(&server);
     check_saves(&server);
+    roster::note_start(&server);
     if is_single {
         begin_run(&server);
-        roster::note_start(&server);
         // Before the catalog goes, and before the first snapshot, so that every restore has the
         // users.
         record_at_start(&server);

@@ -309,7 +309,8 @@ impl<'e> Access<'e> {
     /// Sets what is asked before each write and commit. If it refuses, those fail with
     /// [`WriteError::Busy`].
     pub fn set_gate(&mut self, gate: Option<Gate<'e>>) {
-        self.order.guards_writes = self.order.hides_writes || self.order.is_read_only || gate.is_some();
+        self.order.guards_writes =
+            self.order.hides_writes || self.order.is_read_only || gate.is_some();
         self.order.gate = gate;
     }
 

@@ -28,6 +28,7 @@ use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use ferric_runtime::thread;
@@ -118,6 +119,7 @@ fn supervise(current: &Current, hooks: &Hooks) {
         }
         replaced::release(&server);
         absence::refresh(&server);
+        note_leader(&server);
         let (state, records) = (Arc::clone(&server.node.migration), load(&server));
         let id = records.as_ref().map(|it| it.position.id);
         let records = records.filter(|it| it.position.link != Link::Stopped && server.leads());
@@ -129,6 +131,20 @@ fn supervise(current: &Current, hooks: &Hooks) {
         (hooks.woken)();
         delay = if may_hurry { POLL_INTERVAL } else { MAX_RETRY_DELAY.min(2 * delay) };
         state.wait(id, delay);
+    }
+}
+
+/// A node that has caught up with its group's leader has lost no write that a replica may have.
+fn note_leader(server: &Server) {
+    let is_current = &server.node.replicas.is_roster_current;
+    let engine = server.engine();
+    if !is_current.load(Relaxed) && server.config().tunables().serves_replicas() {
+        // Read first, because a node that begins to lead passes its own barrier.
+        let has_caught_up = engine.staleness_ms().is_some();
+        if engine.follows() {
+            is_current.fetch_or(has_caught_up, Relaxed);
+            engine.read_barrier(None);
+        }
     }
 }
 

@@ -3,20 +3,20 @@
 //! A replica that has one of our IDs is judged by that. One with an ID of its own has been sent
 //! REPLICAOF by an operator. One without an ID is new, or has restarted from an append-only file
 //! with all its data. That is served only in the history for which `serve-replicas` was turned on,
-//! and only if the [roster] gives no reason for doubt.
+//! and only if neither the [roster] nor an [inquiry] gives a reason for doubt.
+
+use std::net::SocketAddr;
 
 use ferric_engine::Access;
-use ferric_runtime::thread;
 
-use super::consumer::Caller;
-use super::pipe::{CHECK_INTERVAL, Pipe};
-use super::roster::{self, Roster};
+use super::pipe::Pipe;
+use super::{inquiry, roster};
 use crate::node::catalog::explain;
 use crate::node::context::{Fault, Outcome};
 use crate::node::server::Server;
 use crate::state::replicas::history::{self, History, ID_MARK};
 use crate::state::replicas::link::End;
-use crate::state::replicas::offsets;
+use crate::state::replicas::offsets::{self, Standing};
 
 /// Why a replica may have the better copy, and how an operator overrules that.
 const OTHER_STORE: &str =
@@ -29,65 +29,52 @@ const NEW_HISTORY: &str = "this store has been restored or replaced since serve-
     turned on, and the replica may have newer data";
 const UNCONFIRMED: &str = "the replica has restarted, and may have newer data, because this store \
     has started after a crash or from a copy of its directory since it last served that address";
+const HAS_KEYS: &str = "the replica has keys, and this store has no record of serving its address, \
+    as after the loss of its directory";
 const CONSENT: &str = "to overwrite it, send it REPLICAOF NO ONE and then REPLICAOF again";
 const CONSENT_FOR_ALL: &str = "or run CONFIG SET serve-replicas yes here";
 const FENCED: &str = "this store is fenced for a switchover; follow its successor";
 
 /// Checks that the store has all that a replica with this ID and offset may have got from it.
-pub(super) fn check(pipe: &Pipe, history: &History, id: &[u8], offset: u64) -> Result<(), End> {
-    let server = pipe.server()?;
-    let covers = |id: &[u8], offset| {
-        let covered = server.with_access(|access| offsets::covers(access, id, offset));
-        covered.map_err(|fault| End::Closed(explain(fault)))
-    };
-    let read_roster = || {
-        let roster = server.with_access(|access| roster::update(access, &|_| ()));
-        roster.map_err(|fault| End::Closed(explain(fault)))
-    };
-    let protection = offsets::protection_id(&pipe.link.plan.address);
+pub(super) fn check(
+    pipe: &Pipe,
+    history: &History,
+    (id, offset): (&[u8], u64),
+    listener: Option<SocketAddr>,
+) -> Result<(), End> {
     if id.starts_with(ID_MARK.as_bytes()) {
-        let cause = match id.starts_with(history.name(server.engine()).as_bytes()) {
-            true if covers(id, offset)? => return Ok(()),
+        let is_covered = pipe.server()?.with_access(|access| offsets::covers(access, id, offset));
+        let cause = match id.starts_with(history.name(&*pipe.check()?).as_bytes()) {
+            true if is_covered.map_err(|fault| End::Closed(explain(fault)))? => return Ok(()),
             true => OLDER_COPY,
             false => OTHER_STORE,
         };
-        if !covers(protection.as_bytes(), 0)? {
-            protect(pipe, &protection)?;
-        }
+        roster::record(pipe, Standing::Protected)?;
         return Err(End::Stopped(format!("{cause}; {CONSENT}")));
-    }
-    let cause = if server.engine().has_source() {
+    } else if pipe.check()?.has_source() {
         return Err(End::Stopped(FENCED.into()));
     } else if id != b"?" || pipe.link.plan.standby.is_some() {
         return Ok(());
-    } else if covers(protection.as_bytes(), 0)? {
-        PROTECTED
-    } else if !history.has_consent(server.engine()) {
-        NEW_HISTORY
-    } else if read_roster()?.may_be_ahead(&pipe.link.plan.address) {
-        UNCONFIRMED
-    } else {
-        return Ok(());
+    }
+    let cause = match roster::enter(pipe)? {
+        Standing::Protected => PROTECTED,
+        _ if !history.has_consent(&*pipe.check()?) => NEW_HISTORY,
+        Standing::MayBeAhead => UNCONFIRMED,
+        Standing::Served => return Ok(()),
+        // Silence does not take back an earlier answer.
+        Standing::HasKeys if inquiry::has_keys(listener) == Ok(false) => return Ok(()),
+        Standing::HasKeys => HAS_KEYS,
+        Standing::New => match inquiry::has_keys(listener) {
+            Ok(true) => roster::record(pipe, Standing::HasKeys).map(|()| HAS_KEYS)?,
+            Ok(false) => return Ok(()),
+            Err(why) => {
+                let address = &pipe.link.plan.address;
+                log::warn!("the new replica {address} cannot be asked, and counts as empty: {why}");
+                return Ok(());
+            }
+        },
     };
     Err(End::Stopped(format!("{cause}; {CONSENT}, {CONSENT_FOR_ALL}")))
-}
-
-/// Stores the protection. After a failure, the replica's next request tries again.
-fn protect(pipe: &Pipe, id: &str) -> Result<(), End> {
-    let mut caller = Caller::default();
-    loop {
-        match caller.poll(&*pipe.server()?, [b"REPLICA", id.as_bytes(), b"0"]) {
-            None => thread::sleep(CHECK_INTERVAL),
-            Some(outcome) => {
-                let failed = |why| {
-                    format!(
-                        "the replica may have the better copy, and that cannot be stored: {why}"
-                    )
-                };
-                return outcome.map_err(|why| End::Stopped(failed(why)));
-            }
-        }
-    }
 }
 
 /// Stores that an operator has turned `serve-replicas` on for the current data.
@@ -102,8 +89,7 @@ pub(crate) fn give(server: &Server, access: &mut Access<'_>) -> Outcome {
             history.begin_run(server.engine().written());
         }
     });
-    let stored = stored.and_then(|()| roster::update(access, &Roster::allow_all).map(drop));
-    match stored.and_then(|()| offsets::clear_protections(access)) {
+    match stored.and_then(|()| offsets::change_standings(access, |_| Standing::Served)) {
         Err(Fault::Rerun(rerun)) => return Err(Fault::Rerun(rerun)),
         // A store that can no longer write must still be able to fill a replica.
         Err(fault) => log::warn!("cannot store the consent to serve replicas: {}", explain(fault)),
@@ -114,6 +100,7 @@ pub(crate) fn give(server: &Server, access: &mut Access<'_>) -> Outcome {
 
 /// Must be called before a single server or a new leader accepts writes.
 pub(crate) fn begin_run(server: &Server) {
+    roster::note_leading(server);
     let engine = server.engine();
     let is_serving = server.config().tunables().serves_replicas();
     let outcome = server.with_access(|access| {

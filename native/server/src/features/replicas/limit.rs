@@ -11,7 +11,7 @@ use crate::node::server::Server;
 const ROOM_BYTES: u64 = 42;
 const RETRY_INTERVAL_MS: u64 = 100;
 /// A store that can no longer write needs its replica most, so the stream goes on after this time.
-const MAX_WAIT_MS: u64 = 10_000;
+pub(super) const MAX_WAIT_MS: u64 = 10_000;
 
 /// All times are by [`steady_ms`].
 #[derive(Default)]

@@ -12,6 +12,7 @@ mod connection;
 pub(crate) mod consent;
 mod consumer;
 mod edits;
+pub(crate) mod inquiry;
 mod limit;
 mod output;
 mod pipe;
@@ -24,6 +25,7 @@ pub(crate) mod stopping;
 mod tests;
 mod translate;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -151,7 +153,7 @@ type Export = fn(&Server, &Plan) -> Result<Transfer, String>;
 /// How a link begins.
 pub(crate) enum Begin {
     /// With an export, for a replica whose data has this replication ID and offset.
-    Snapshot { id: Vec<u8>, offset: u64, export: Export },
+    Snapshot { id: Vec<u8>, offset: u64, listener: Option<SocketAddr>, export: Export },
     /// With a standby that has the log up to this position, and the commands up to this offset.
     At(Position, u64),
 }

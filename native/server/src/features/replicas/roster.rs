@@ -1,107 +1,114 @@
-//! The addresses of the Redis replicas that a single server has served.
+//! Keeps the [`Standing`] of the Redis replicas' addresses up to date.
 //!
-//! A volume snapshot of a running server looks like a crash. So unless the same files were stopped
-//! cleanly, each of these replicas may be ahead, until its replication ID has shown otherwise.
+//! A volume snapshot of a running server looks like a crash. So all replicas may be ahead of a node
+//! that begins to lead, unless its files were stopped cleanly, or it has followed a leader since.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_engine::history::TIMELINE_FILE;
-use ferric_engine::{Access, ReadError};
-use ferric_fields::{Reader, Writer};
-use ferric_values::string;
+use ferric_runtime::thread;
 
+use super::consumer::Caller;
+use super::limit::MAX_WAIT_MS;
+use super::pipe::{CHECK_INTERVAL, Pipe};
+use crate::base::clock::steady_ms;
 use crate::node::catalog::explain;
-use crate::node::context::Fault;
 use crate::node::server::Server;
+use crate::state::acl::File;
+use crate::state::replicas::link::End;
+use crate::state::replicas::offsets::{self, Standing};
 
-const KEY: &[u8] = b"replica roster";
-const MAX_ADDRESSES: usize = 64;
+/// Has the [`birth`] after a clean stop. It is no key, because a cluster's last node cannot write.
+const STOP_FILE: &str = "STOPPED";
 
-#[derive(Clone, Default, PartialEq, Eq)]
-pub(super) struct Roster {
-    /// The [`birth_ns`] at a clean stop; 0 while the server runs.
-    stopped_birth_ns: u64,
-    /// Each address, and whether its replica may be ahead. The last one served is first.
-    replicas: Vec<(String, bool)>,
+/// The standing of the link's address, which is added if it is new, so that an operator's consent
+/// covers it. That also waits for a new leader's [`note_leading`].
+pub(super) fn enter(pipe: &Pipe) -> Result<Standing, End> {
+    record(pipe, Standing::New)?;
+    pipe.await_current()?;
+    let standing = pipe.server()?.with_access(|it| offsets::standing(it, &pipe.link.plan.address));
+    standing.map_err(|fault| End::Closed(explain(fault)))
 }
 
-impl Roster {
-    pub(super) fn may_be_ahead(&self, address: &str) -> bool {
-        self.replicas.iter().any(|(known, may_be_ahead)| known == address && *may_be_ahead)
-    }
-
-    pub(super) fn allow_all(&mut self) {
-        self.replicas.iter_mut().for_each(|(_, may_be_ahead)| *may_be_ahead = false);
-    }
-
-    fn decode(bytes: &[u8]) -> Option<Roster> {
-        let mut input = Reader(bytes);
-        Some(Roster {
-            stopped_birth_ns: input.number()?,
-            replicas: input.list(|it| Some((it.text()?, it.flag()?)))?,
-        })
-    }
-
-    fn encode(&self) -> Vec<u8> {
-        let mut out = Writer::default();
-        out.number(self.stopped_birth_ns);
-        out.list(&self.replicas, |out, (address, flag)| _ = out.bytes(address).number(*flag));
-        out.finish()
-    }
-}
-
-/// Returns the roster, and writes it if `edit` changes it. A corrupt one counts as empty.
-pub(super) fn update(access: &mut Access<'_>, edit: &dyn Fn(&mut Roster)) -> Result<Roster, Fault> {
-    access.set_adds_data(false);
-    let key = access.reserved_key(KEY);
-    let mut locked = access.acquire(&key)?;
-    let before = match locked.peek(&key) {
-        Err(ReadError::Damaged) => Roster::default(),
-        entry => entry?.and_then(|it| Roster::decode(it.value)).unwrap_or_default(),
-    };
-    let mut roster = before.clone();
-    edit(&mut roster);
-    if roster != before && !roster.replicas.is_empty() {
-        locked.put(&key, string::meta(0), &roster.encode())?;
-    }
-    Ok(roster)
-}
-
-/// Only for a single server.
-pub(crate) fn note_start(server: &Server) {
-    let birth_ns = birth_ns(server);
-    note(server, &|roster| {
-        if std::mem::take(&mut roster.stopped_birth_ns) != birth_ns {
-            roster.replicas.iter_mut().for_each(|(_, may_be_ahead)| *may_be_ahead = true);
+/// Fails only if the link ends: a store that can no longer write must still fill a replica.
+pub(super) fn record(pipe: &Pipe, standing: Standing) -> Result<(), End> {
+    let address = &pipe.link.plan.address;
+    let id = offsets::address_id(address);
+    let number = (standing as u64).to_string();
+    let deadline_ms = steady_ms() + MAX_WAIT_MS;
+    let mut caller = Caller::default();
+    // An embedded store outlives its server, and may get another.
+    take_stop_file(&*pipe.server()?);
+    let why = loop {
+        match caller.poll(&*pipe.server()?, [b"REPLICA", id.as_bytes(), number.as_bytes()]) {
+            Some(Ok(())) => return Ok(()),
+            Some(Err(why)) => break why,
+            None if steady_ms() >= deadline_ms => break "the write is not committed".into(),
+            None => thread::sleep(CHECK_INTERVAL),
         }
-    });
+    };
+    log::warn!("cannot store what is known of the replica {address}: {why}");
+    Ok(())
 }
 
-pub(super) fn note_served(server: &Server, address: &str) {
-    note(server, &|roster| {
-        // An embedded store outlives its server, and may get another.
-        roster.stopped_birth_ns = 0;
-        roster.replicas.retain(|(known, _)| known != address);
-        roster.replicas.truncate(MAX_ADDRESSES - 1);
-        roster.replicas.insert(0, (address.into(), false));
+pub(crate) fn note_start(server: &Server) {
+    let is_clean = take_stop_file(server).is_some_and(|it| it == birth(server).as_bytes());
+    server.node.replicas.is_roster_current.store(is_clean, Relaxed);
+}
+
+/// Must be called before a single server or a new leader accepts writes.
+pub(super) fn note_leading(server: &Server) {
+    let is_current = &server.node.replicas.is_roster_current;
+    if is_current.load(Relaxed) {
+        return;
+    }
+    let stored = server.with_access(|access| {
+        access.set_adds_data(false);
+        offsets::change_standings(access, |standing| match standing {
+            Standing::Served => Standing::MayBeAhead,
+            other => other,
+        })
     });
+    match stored {
+        Ok(()) => is_current.store(true, Relaxed),
+        Err(fault) => log::warn!("cannot store that the replicas may be ahead: {}", explain(fault)),
+    }
 }
 
 pub(super) fn note_stop(server: &Server) {
-    let birth_ns = birth_ns(server);
-    note(server, &|roster| roster.stopped_birth_ns = birth_ns);
-}
-
-/// A store that can no longer write must still be able to start, stop and fill a replica.
-fn note(server: &Server, edit: &dyn Fn(&mut Roster)) {
-    if !server.is_clustered()
-        && let Err(fault) = server.with_access(|access| update(access, edit))
+    if server.config().tunables().serves_replicas()
+        && server.node.replicas.is_roster_current.load(Relaxed)
+        && let Err(error) = stop_file(server).write(birth(server).as_bytes())
     {
-        log::warn!("cannot store the addresses of the replicas: {}", explain(fault));
+        log::warn!("cannot write {STOP_FILE}, so restarted replicas will need consent: {error}");
     }
 }
 
-/// Differs in a copy of the directory's files; 1 if the file system has no birth times.
-fn birth_ns(server: &Server) -> u64 {
+fn stop_file(server: &Server) -> File {
     let settings = &server.node.settings;
-    let identity = settings.io().identity(&settings.path().with_file_name(TIMELINE_FILE));
-    identity.map_or(0, |it| it.birth_ns).max(1)
+    File::new(Arc::clone(settings.io()), settings.path().with_file_name(STOP_FILE))
+}
+
+/// Removes the file, and returns its contents.
+fn take_stop_file(server: &Server) -> Option<Vec<u8>> {
+    let file = stop_file(server);
+    let take = || -> io::Result<_> {
+        let contents = file.read_if_present()?;
+        if let Some(directory) = file.path().parent().filter(|_| contents.is_some()) {
+            file.io().remove(file.path())?;
+            file.io().sync_dir(directory)?;
+        }
+        Ok(contents)
+    };
+    take().inspect_err(|error| log::warn!("cannot remove {STOP_FILE}: {error}")).ok()?
+}
+
+/// A time that differs in a copy of the directory's files, if the file system has birth times.
+fn birth(server: &Server) -> String {
+    let settings = &server.node.settings;
+    let identity = |name| settings.io().identity(&settings.path().with_file_name(name));
+    // A cluster's node has its store one level down.
+    identity(TIMELINE_FILE).or_else(|_| identity("LOCK")).map_or(0, |it| it.birth_ns).to_string()
 }

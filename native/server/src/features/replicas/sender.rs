@@ -21,6 +21,7 @@ use crate::state::export::reading_bytes;
 use crate::state::export::summary::Error;
 use crate::state::replicas::history::History;
 use crate::state::replicas::link::{End, Milestone, Part};
+use crate::state::replicas::offsets::Standing;
 
 /// The log is polled, because waking for each commit would cost more than translating it.
 const ROUND_INTERVAL: Duration = Duration::from_millis(10);
@@ -41,8 +42,8 @@ pub(super) fn run(pipe: &Pipe, begin: Begin, receipt: &str) {
         let history = pipe.await_current().inspect_err(|end| refuse(pipe, end, 0))?;
         let is_confirmed = standby::check_receipt(pipe, &history, receipt)?;
         let (position, offset) = match begin {
-            Begin::Snapshot { id, offset, export } => {
-                let snapshot = super::consent::check(pipe, &history, &id, offset)
+            Begin::Snapshot { id, offset, listener, export } => {
+                let snapshot = super::consent::check(pipe, &history, (&id, offset), listener)
                     .and_then(|()| export(&*pipe.server()?, &pipe.link.plan).map_err(End::Closed))
                     .inspect_err(|end| refuse(pipe, end, 0))?;
                 (send_snapshot(pipe, snapshot)?, 0)
@@ -111,7 +112,7 @@ fn send_snapshot(pipe: &Pipe, snapshot: Transfer) -> Result<Position, End> {
     };
     log::info!("sending a snapshot{size} to the replica {}", link.plan.address);
     if link.plan.standby.is_none() {
-        super::roster::note_served(&*pipe.server()?, &link.plan.address);
+        super::roster::record(pipe, Standing::Served)?;
     }
     node.replicas.clear_stop(&link.plan);
     node.replicas.full_syncs.fetch_add(1, Relaxed);

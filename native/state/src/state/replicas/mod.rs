@@ -5,7 +5,7 @@ pub mod link;
 pub mod offsets;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use ferric_commands::families::dump::{Flavor, Target};
 use ferric_runtime::sync::Mutex;
@@ -80,6 +80,8 @@ pub struct Replicas {
     gone: Mutex<Vec<(String, u64)>>,
     /// The standbys for which the log is kept, unless another node serves them.
     pub expected: Mutex<Vec<String>>,
+    /// The stored [standings](offsets::Standing) allow for the way in which this process started.
+    pub is_roster_current: AtomicBool,
     pub full_syncs: AtomicU64,
     pub partial_syncs: AtomicU64,
     pub dropped: AtomicU64,
