@@ -42,8 +42,8 @@ pub fn take_all_mail(ctx: &mut Context<'_, '_>) {
     }
 }
 
-/// Writes the pending messages, and returns the position that they wait for. On a full disk, a reply
-/// must not wait for writes that it does not show, so their messages stay if they `may_follow` it.
+/// Writes the pending messages, and returns the position that they wait for. On a full disk, a
+/// reply must not wait for writes that it does not show, so their messages stay if `may_follow`.
 fn write_mail(server: &Server, session: &Session, out: &mut Encoder, may_follow: bool) -> Lsn {
     let mailbox = session.client().mailbox();
     let leaves_held = may_follow && server.engine().paused().is_some();
