@@ -5,6 +5,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
 use ferric_consensus::{FrameId, Message};
+use ferric_engine::{Clock, SystemClock};
 
 use crate::Settings;
 use crate::event::Event;
@@ -75,6 +76,10 @@ impl Environment for Driver {
 
     fn now_ms(&self) -> u64 {
         now_ms()
+    }
+
+    fn wall_ms(&self) -> Option<u64> {
+        Some(SystemClock.now_ms())
     }
 
     fn random(&mut self) -> u64 {

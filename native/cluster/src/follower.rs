@@ -6,8 +6,8 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use ferric_engine::Engine;
 use ferric_engine::replica::{LogEnd, ReceiveError};
+use ferric_engine::{Engine, ExpiryHold};
 
 use crate::backlog::BacklogCharge;
 use crate::event::Event;
@@ -33,6 +33,7 @@ pub(crate) struct Follower {
     shared: Arc<Shared>,
     jobs: Sender<Job>,
     thread: Option<JoinHandle<()>>,
+    expiry_hold: Option<ExpiryHold>,
 }
 
 impl Follower {
@@ -42,7 +43,13 @@ impl Follower {
         let thread = std::thread::Builder::new().name("ferric-follow".into());
         let thread = thread.spawn(move || work(&store, &node, &queue))?;
         *shared.engine.write() = Some(Arc::clone(&engine));
-        Ok(Follower { engine, shared: Arc::clone(shared), jobs, thread: Some(thread) })
+        Ok(Follower {
+            engine,
+            shared: Arc::clone(shared),
+            jobs,
+            thread: Some(thread),
+            expiry_hold: None,
+        })
     }
 
     fn push(&self, job: Job) {
@@ -62,6 +69,14 @@ impl Store for Follower {
 
     fn lead(&mut self, term: u32) {
         self.push(Job::Lead(term));
+    }
+
+    fn hold_expiry(&mut self) {
+        self.expiry_hold = Some(self.engine.hold_expiry());
+    }
+
+    fn resume_expiry(&mut self) {
+        self.expiry_hold = None;
     }
 
     fn force_frame(&mut self) {

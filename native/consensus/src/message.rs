@@ -6,6 +6,24 @@ use crate::frame::{Change, Frame, FrameId};
 use crate::history::History;
 use crate::replica_set::Trust;
 
+/// The two highest bits of an encoded [`ClockReading`] are its verdict.
+const VERDICT_SHIFT: u32 = 62;
+const MAX_WALL_MS: u64 = (1 << VERDICT_SHIFT) - 1;
+
+/// What a member knows about its own wall clock, from worst to best. The numbers are transmitted.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Verdict {
+    Wrong = 1,
+    Unknown = 2,
+    Right = 3,
+}
+
+/// The wall clock of a message's sender.
+pub(crate) struct ClockReading {
+    pub wall_ms: u64,
+    pub verdict: Verdict,
+}
+
 /// A message between two members. [`crate::wire`] encodes it, and the frames that it lists follow
 /// it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -14,6 +32,7 @@ pub struct Message {
     /// The sender's clock when it was sent.
     pub(crate) sent: u64,
     /// The latest `sent` that the sender has received from the receiver as its leader in this term.
+    /// Only responses to a leader need it, so other messages may have [`Message::clock`] here.
     pub(crate) last_contact: u64,
     /// The last frame of the sender's log.
     pub(crate) end: u64,
@@ -95,6 +114,30 @@ impl Message {
             self.raft.commit_term = ms;
         }
         self
+    }
+
+    /// In a heartbeat or an election: the sender's wall clock. Release 0.4.0 ignores the field
+    /// there, and sends 0 or a monotonic time, which has no verdict.
+    pub(crate) fn clock(&self) -> Option<ClockReading> {
+        let mut verdicts = [Verdict::Wrong, Verdict::Unknown, Verdict::Right].into_iter();
+        let verdict = verdicts.find(|it| *it as u64 == self.last_contact >> VERDICT_SHIFT)?;
+        Some(ClockReading { wall_ms: self.last_contact & MAX_WALL_MS, verdict })
+    }
+
+    /// Appends carry no clock, because they can be queued for seconds.
+    pub(crate) fn with_clock(mut self, read: impl FnOnce() -> Option<ClockReading>) -> Message {
+        if (self.is_of_election() || self.raft.msg_type == MessageType::MsgHeartbeat)
+            && let Some(ClockReading { wall_ms, verdict }) = read()
+        {
+            self.last_contact = (verdict as u64) << VERDICT_SHIFT | wall_ms.min(MAX_WALL_MS);
+        }
+        self
+    }
+
+    pub(crate) fn is_of_election(&self) -> bool {
+        use MessageType::{MsgRequestPreVoteResponse, MsgRequestVoteResponse};
+        self.is_vote_request()
+            || matches!(self.raft.msg_type, MsgRequestPreVoteResponse | MsgRequestVoteResponse)
     }
 
     fn answers_leader(&self) -> bool {

@@ -1,6 +1,7 @@
 //! One member of a group: events in, actions out. No I/O, no threads, no clock.
 
 mod catch_up;
+mod clocks;
 mod disk;
 mod divergence;
 mod election;
@@ -29,6 +30,7 @@ use crate::pending::{Pending, Step, TermAndVote};
 use crate::reads::{Lease, Reads};
 use crate::storage::{LogView, proposal};
 use catch_up::CatchUp;
+use clocks::Clocks;
 pub use disk::Disk;
 use disk::Health;
 use election::Election;
@@ -140,6 +142,7 @@ pub struct ReplicaSet {
     promised_ticks: u64,
     health: Health,
     catch_up: CatchUp,
+    clocks: Clocks,
     election: Election,
     history: History,
     /// The history that came with the latest message.
@@ -226,6 +229,7 @@ impl ReplicaSet {
             },
             health: Health::default(),
             catch_up: CatchUp::default(),
+            clocks: Clocks::default(),
             election: Election::new(settings.trust),
             history,
             sender_history: None,
@@ -282,6 +286,7 @@ impl ReplicaSet {
             self.randomized_timeout = self.draw_timeout();
         }
         self.resign_if_impaired();
+        self.continue_handover();
         self.drive_with(actions)
     }
 
@@ -300,9 +305,11 @@ impl ReplicaSet {
         if message.is_read_index() {
             return Ok(self.receive_read_index(&message.raft));
         }
+        self.note_clock(&message);
         if self.ignores(&message.raft)
             || self.would_count_copy(&message)
             || self.outranks(&message.raft)
+            || self.refuses_clock(&message.raft)
         {
             return Ok(self.drive());
         }
@@ -626,5 +633,6 @@ impl ReplicaSet {
             history: Some(self.history.clone()),
         }
         .with_promise(self.settings.election_ms())
+        .with_clock(|| self.clock_reading())
     }
 }

@@ -24,6 +24,9 @@ pub trait Environment {
     /// Milliseconds on a clock that never goes back and runs while the machine is suspended.
     fn now_ms(&self) -> u64;
 
+    /// Milliseconds since 1970 on the clock that expires keys. With `None`, elections ignore it.
+    fn wall_ms(&self) -> Option<u64>;
+
     /// A random number, distinct from those of other nodes.
     fn random(&mut self) -> u64;
 
@@ -74,6 +77,12 @@ pub trait Store {
     /// After all pending appends, writes the first frame of `term` and reports
     /// [`crate::Event::Prepared`]. From then on the store seals frames of its own.
     fn lead(&mut self, term: u32);
+
+    /// Keeps expired keys until [`Store::resume_expiry`], or until the store is reopened.
+    fn hold_expiry(&mut self) {}
+
+    /// Ends that hold, if there is one.
+    fn resume_expiry(&mut self) {}
 
     /// Seals a frame soon, even if no client writes.
     fn force_frame(&mut self);

@@ -3,6 +3,7 @@
 use std::sync::mpsc::SyncSender;
 
 use ferric_consensus::Role;
+use ferric_runtime::sim::probe::mark_if;
 
 use super::{Environment, Machine, Store};
 use crate::status::NodeRole;
@@ -23,6 +24,14 @@ impl<E: Environment> Machine<E> {
         let Some(open) = &mut self.open else { return };
         open.role = match role {
             Role::Leader { opening } => {
+                mark_if("a wrong clock has been elected", || open.set.yields_to_better_clock());
+                if open.set.yields_to_better_clock() {
+                    open.store.hold_expiry();
+                    log::warn!(
+                        "this node was elected, but its clock is wrong, so it tries to transfer \
+                         leadership; synchronize the clocks of all nodes"
+                    );
+                }
                 // The log has 32 bits for terms: enough for more than one per second for a century.
                 open.store.lead(opening.term as u32);
                 NodeRole::Leader
@@ -79,6 +88,9 @@ impl<E: Environment> Machine<E> {
         let Some(open) = &mut self.open else { return };
         let is_ready = open.leader_transfer.is_none() && open.prepared == open.set.term();
         let until = open.set.serves_until().filter(|_| is_ready);
+        if until.is_some() {
+            open.store.resume_expiry();
+        }
         self.published.serve_until(until.unwrap_or(0));
         let leader = open.set.leader().filter(|_| !is_removed);
         let state = Some((leader, open.role, until.is_some()));

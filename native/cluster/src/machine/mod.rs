@@ -125,6 +125,9 @@ impl<E: Environment> Machine<E> {
     pub fn tick(&mut self) {
         let now = self.env.now_ms();
         self.report_disk(now);
+        if let Some((open, wall_ms)) = self.open.as_mut().zip(self.env.wall_ms()) {
+            open.set.report_clock(wall_ms, now);
+        }
         self.reopen_failed_store();
         self.repair_store_name();
         self.watch_store();

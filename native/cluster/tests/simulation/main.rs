@@ -3,6 +3,7 @@
 
 mod broken;
 mod checks;
+mod clocks;
 #[path = "../../../engine/tests/common/mod.rs"]
 mod common;
 mod disk;

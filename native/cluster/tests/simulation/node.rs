@@ -41,6 +41,7 @@ enum Output {
 
 pub struct Environment {
     now_ms: u64,
+    wall_ms: Option<u64>,
     rng: Rng,
     fault_plan: Arc<Mutex<FaultPlan>>,
     /// One bit for each node to stay connected to.
@@ -51,7 +52,7 @@ pub struct Environment {
 impl Environment {
     pub fn new(now_ms: u64, rng: Rng, disk: &Disk) -> Environment {
         let (fault_plan, peers) = (Arc::clone(&disk.fault_plan), Default::default());
-        Environment { now_ms, rng, fault_plan, peers, outputs: Vec::new() }
+        Environment { now_ms, wall_ms: None, rng, fault_plan, peers, outputs: Vec::new() }
     }
 
     pub fn is_peer(&self, node: usize) -> bool {
@@ -70,6 +71,10 @@ impl machine::Environment for Environment {
 
     fn now_ms(&self) -> u64 {
         self.now_ms
+    }
+
+    fn wall_ms(&self) -> Option<u64> {
+        self.wall_ms
     }
 
     fn random(&mut self) -> u64 {
@@ -153,6 +158,8 @@ pub struct Node {
     /// Its clock's reading at time 0, and its speed in thousandths.
     pub clock: (u64, u64),
     pub wall_clock: Arc<WallClock>,
+    /// The reading at time 0 of the wall clock that elections compare. Release 0.4.0 sends none.
+    pub election_clock_ms: Option<u64>,
     pub election_ms: u64,
     /// It runs the previous release.
     pub is_old: bool,
@@ -197,6 +204,7 @@ impl Node {
             start_count: 0,
             clock: (0, speed),
             wall_clock: Arc::new(wall_clock),
+            election_clock_ms: None,
             election_ms,
             is_old: false,
             was_rolled_back: false,
@@ -264,6 +272,7 @@ impl World {
             let Some(input) = process.inbox.pop_front() else { return Ok(()) };
             let machine = &mut process.machine;
             machine.environment().now_ms = now_ms;
+            machine.environment().wall_ms = node.election_clock_ms.map(|it| it + self.now);
             match input {
                 Input::Tick => {
                     machine.tick();

@@ -230,7 +230,7 @@ impl World {
         self.nodes[at].is_old && self.old_version == FIRST_VERSION
     }
 
-    fn play(&mut self) -> Outcome {
+    pub fn play(&mut self) -> Outcome {
         if self.rng.u8(..6) == 0 && self.nodes.iter().all(|node| !node.is_old) {
             let copies = if self.kind == Kind::Model { self.rng.usize(1..3) } else { 1 };
             for node in self.nodes[..self.scenario.initial_nodes].iter_mut().rev().take(copies) {

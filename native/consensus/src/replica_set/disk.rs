@@ -138,10 +138,14 @@ impl ReplicaSet {
             && self.others_are_a_healthy_majority()
             && let Some(transferee) = self.transferee()
         {
-            self.health.resigned = Some(term);
-            self.lease.end();
-            self.raft.transfer_leader(transferee);
+            self.begin_resignation(transferee);
         }
+    }
+
+    pub(super) fn begin_resignation(&mut self, transferee: u64) {
+        self.health.resigned = Some(self.term());
+        self.lease.end();
+        self.raft.transfer_leader(transferee);
     }
 
     fn others_are_a_healthy_majority(&self) -> bool {

@@ -72,16 +72,17 @@ impl ReplicaSet {
     }
 
     /// All followers begin at about the same time, and would split the vote. So only the one with
-    /// the longest log, or else the highest ID, keeps campaigning. Returns true if `message` is a
-    /// lower-ranked rival's request, which is answered with this member's own request.
+    /// the longest log, or else the better clock or the highest ID, keeps campaigning. Returns true
+    /// if `message` is a lower-ranked rival's request, which is answered with this member's own.
     pub(super) fn outranks(&mut self, message: &RaftMessage) -> bool {
         let (term, last) = (self.term(), self.last());
         let is_rival = message.msg_type == MessageType::MsgRequestPreVote && message.term > term;
         if !is_rival || !self.campaigns_early() {
             return false;
         }
-        let own = (last.term, last.number, self.settings.node);
-        if own > (message.log_term, message.index, message.from) {
+        let by_log = (last.term, last.number).cmp(&(message.log_term, message.index));
+        let by_id = self.settings.node.cmp(&message.from);
+        if by_log.then(self.compare_clock(message.from)).then(by_id).is_gt() {
             self.replace_lost_leader();
             return true;
         }

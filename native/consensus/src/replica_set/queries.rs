@@ -4,11 +4,12 @@ use super::ReplicaSet;
 
 impl ReplicaSet {
     /// The time until which no other leader can be elected, unless a majority loses its connection
-    /// from this one, by the clock of [`ReplicaSet::tick`]. `None` if one may be elected now.
+    /// from this one, by the clock of [`ReplicaSet::tick`]. `None` if one may be elected now,
+    /// or is about to be.
     #[must_use]
     pub fn serves_until(&self) -> Option<u64> {
         let raft = &self.raft.raft;
-        if !self.leads() || !raft.commit_to_current_term() {
+        if !self.leads() || !raft.commit_to_current_term() || self.yields_to_better_clock() {
             return None;
         }
         if raft.prs().is_singleton() { Some(u64::MAX) } else { self.lease.until() }

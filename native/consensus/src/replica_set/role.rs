@@ -39,6 +39,7 @@ impl ReplicaSet {
             if !self.persist_hard_state(actions) {
                 return;
             }
+            self.plan_handover();
         }
         self.waiting.clear();
         self.written = None;

@@ -1,5 +1,6 @@
 //! Individual scenarios, with members whose disk writes complete at once.
 
+mod clocks;
 mod divergence;
 mod failover;
 mod faults;

@@ -3,17 +3,17 @@
 use super::*;
 
 /// Ticks after which a member that has lost its leader votes.
-const EARLY_VOTE_TICKS: usize = 2 * ELECTION / 5;
+pub(super) const EARLY_VOTE_TICKS: usize = 2 * ELECTION / 5;
 
 /// A group, its leader and the followers, just after a write.
-fn group(ids: &[u64]) -> (Group, u64, Vec<u64>) {
+pub(super) fn group(ids: &[u64]) -> (Group, u64, Vec<u64>) {
     let mut group = Group::new(ids);
     let leader = group.elect();
     group.write(leader);
     (group, leader, ids.iter().copied().filter(|id| *id != leader).collect())
 }
 
-fn disconnect(group: &mut Group, leader: u64, followers: &[u64]) {
+pub(super) fn disconnect(group: &mut Group, leader: u64, followers: &[u64]) {
     for id in followers {
         let actions = group.set(*id).disconnected(leader);
         group.act(*id, actions, &[]);
