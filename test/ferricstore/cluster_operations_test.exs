@@ -169,6 +169,14 @@ defmodule FerricStore.ClusterOperationsTest do
     assert Enum.map(Report.summarize(overview).nodes, & &1.commit) == ["0a1b2c3d", nil, nil]
   end
 
+  test "the report tells a group without a majority from one that is electing" do
+    text = &Report.text(Report.overview(status("a", []), [&1, {:error, "refused"}]))
+    assert text.({:ok, status("b", [])}) =~ "this cluster tolerates no more failures"
+
+    for absent <- [{:error, "refused"}, {:ok, status("b", cluster: nil)}],
+        do: assert(text.(absent) =~ "this cluster has NO MAJORITY: 1 of 3 voters available")
+  end
+
   test "a leader that cannot be removed keeps its leadership" do
     [up, down] = for silent <- [false, true], do: [replica: %{silent: silent}]
     removal = &Membership.check_leader_removal(status("a", &1), fn peer -> peer.name == "b" end)

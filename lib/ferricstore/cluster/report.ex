@@ -156,7 +156,15 @@ defmodule FerricStore.Cluster.Report do
       "#{others}#{groups_table(groups)}#{faults(overview.faults, groups != [])}"
   end
 
-  defp tolerance(%{tolerated_failures: 0}), do: "tolerates no more failures\n"
+  defp tolerance(%{tolerated_failures: 0, nodes: nodes}) do
+    voters = Enum.filter(nodes, & &1.voter)
+    present = Enum.count(voters, &Health.present?/1)
+
+    if 2 * present > length(voters),
+      do: "tolerates no more failures\n",
+      else: "has NO MAJORITY: #{present} of #{length(voters)} voters available\n"
+  end
+
   defp tolerance(%{tolerated_failures: 1}), do: "tolerates 1 more failure\n"
   defp tolerance(%{tolerated_failures: count}), do: "tolerates #{count} more failures\n"
 
