@@ -544,6 +544,25 @@ defmodule FerricStore.Native do
   defnif call_dirty(session, arguments)
 
   @doc """
+  As `call/2`. Also returns how many of the `following` commands were sent to a leader with it. If
+  any were, `collect_round/1` returns the replies of all.
+  """
+  @spec call_ahead(session(), [binary()], [[binary()]]) ::
+          {{reply :: term(), wait(), next()}, non_neg_integer()}
+  defnif call_ahead(session, arguments, following)
+
+  @doc """
+  The replies that have arrived since the last call. After `:read`, the unanswered commands have had
+  no effect. After `nil`, their outcome is unknown.
+  """
+  @spec collect_round(session()) :: {[term()], next() | nil}
+  defnif collect_round(session)
+
+  @doc "Whether a command that `call_ahead/3` has sent can change anything."
+  @spec may_write([binary()]) :: boolean()
+  defnif may_write(arguments)
+
+  @doc """
   Says that the calling process listens for clients. When `CONFIG SET` is to change parameters of the listeners, it gets
   the message `{:ferric_configure, number, [{name, value}]}`, and answers by `configured/3`.
   """

@@ -17,7 +17,8 @@ defmodule FerricStore.Telemetry do
 
   Commands inside a transaction or pipeline have their own events, once per attempt. The events of
   the outermost transaction or pipeline include the commit, the retries and the wait for the disk.
-  After `FerricStore.rollback/1`, `error` is its reason.
+  After `FerricStore.rollback/1`, `error` is its reason. Of the commands that a pipeline sends to
+  another node together, the first has the duration of all.
   """
 
   alias FerricStore.Embedded.Scope
@@ -56,6 +57,7 @@ defmodule FerricStore.Telemetry do
   end
 
   defp refusal({:returned, result}), do: refusal(result)
+  defp refusal({:replies, [own | _later]}), do: refusal(own)
   defp refusal({:error, message}), do: message
   defp refusal(_reply), do: nil
 end

@@ -91,6 +91,16 @@ defmodule FerricStore.ClusterGroupsTest do
              ~w(changes changes_cursor eval evalsha fcall swapdb)a
   end
 
+  test "the writes of a pipeline for two groups share their syncs", nodes do
+    assert {:ok, _output} = cluster(nodes.old, ["split", nodes.second, "--yes"])
+    call(nodes.new, FerricStore.Store, :await, [FerricStore])
+    syncs = fn -> call(nodes.new, FerricStore, :stats, []).syncs end
+    before = syncs.()
+    commands = for number <- 1..400, do: ~w(INCRBY key:#{number} #{number})
+    assert call(nodes.old, FerricStore, :pipeline, [commands]) == Enum.to_list(1..400)
+    assert (syncs.() - before) in 1..100
+  end
+
   test "a group that has lost all directories serves nothing until it is given up", nodes do
     %{old: old, new: new, second: second, directory: directory} = nodes
     assert {:ok, _output} = cluster(old, ["split", second, "--slots", "8192-16383", "--yes"])

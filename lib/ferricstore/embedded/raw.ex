@@ -30,6 +30,18 @@ defmodule FerricStore.Embedded.Raw do
     end
   end
 
+  @doc "Runs the commands of a pipeline."
+  @spec run_all(Scope.site(), [[binary()]]) :: [term()]
+  def run_all(site, commands) do
+    {stateless, rest} = Enum.split_while(commands, &(classify(&1) == :stateless))
+    replies = Scope.run_all(site, stateless, fn -> kind(site) end)
+
+    case rest do
+      [] -> replies
+      [other | rest] -> replies ++ [run(site, other) | run_all(site, rest)]
+    end
+  end
+
   @doc "Runs one command on one group of a sharded cluster."
   @spec run_on(Scope.site(), non_neg_integer(), [binary(), ...]) :: term() | error()
   def run_on(site, group, arguments) do

@@ -52,6 +52,35 @@ defmodule FerricStore.Embedded.Scope do
   end
 
   @doc """
+  Runs the commands of a pipeline as `run/3` does, but those for other nodes travel together. `kind`
+  is asked each time, because a timeout closes the session.
+  """
+  @spec run_all(site(), [[binary()]], (() -> Session.kind())) :: [term()]
+  def run_all(site, commands, kind \\ fn -> :shared end) do
+    if transaction?() or site.parts.sandbox != nil,
+      do: Enum.map(commands, &run(site, &1, kind.())),
+      else: run_ahead(site, commands, kind, [])
+  end
+
+  defp run_ahead(_site, [], _kind, []), do: []
+
+  defp run_ahead(site, [command | rest] = commands, kind, received) do
+    {:replies, [reply | received]} =
+      Telemetry.command(site, command, fn ->
+        {:replies, with([] <- received, do: call_ahead(site, commands, kind.()))}
+      end)
+
+    [reply | run_ahead(site, rest, kind, received)]
+  end
+
+  defp call_ahead(site, commands, kind) do
+    case place(site, kind) do
+      {:ok, place} -> place |> Session.call_ahead(commands) |> defer_wait()
+      error -> [error]
+    end
+  end
+
+  @doc """
   Calls `fun` with a store's database, unless the store is being restarted. Raises if the enclosing
   scope is tied to another one.
   """
@@ -116,9 +145,7 @@ defmodule FerricStore.Embedded.Scope do
   @spec reply(Session.place(), [binary()]) :: term()
   def reply(place, arguments) do
     if Process.get(@position) do
-      {reply, position} = Session.call(place, arguments)
-      Process.put(@position, Session.later(Process.get(@position), position))
-      reply
+      place |> Session.call(arguments) |> defer_wait()
     else
       Session.reply(place, arguments)
     end
@@ -144,6 +171,11 @@ defmodule FerricStore.Embedded.Scope do
         wait = fn -> Session.await_durable(site.store, site.handle, at) end
         with :ok <- Deadline.without(wait), do: result
     end
+  end
+
+  defp defer_wait({result, position}) do
+    Process.put(@position, Session.later(Process.get(@position), position))
+    result
   end
 
   defp tie(site, fun), do: if(Process.get(@site), do: fun.(), else: put(@site, site, fun))

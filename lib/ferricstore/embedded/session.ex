@@ -104,6 +104,25 @@ defmodule FerricStore.Embedded.Session do
     do: session |> Native.call(arguments) |> settle(place, arguments)
 
   @doc """
+  Runs the first of these commands, like `call/2`. If it goes to another node, as many of the others
+  as can travel with it. Returns the replies of those that have run, at least one.
+  """
+  @spec call_ahead(place(), [[binary()], ...]) :: {[term(), ...], Native.wait()}
+  def call_ahead({_store, _database, _handle, session} = place, [first | following] = commands) do
+    case Native.call_ahead(session, first, following) do
+      {outcome, 0} ->
+        {reply, position} = settle(outcome, place, first)
+        {[reply], position}
+
+      {{_reply, position, _next}, joined} ->
+        case collect(place, Enum.take(commands, joined + 1)) do
+          [] -> call_ahead(place, commands)
+          replies -> {replies, position}
+        end
+    end
+  end
+
+  @doc """
   Combines what two replies wait for. Positions of different openings of a cluster node's engine
   cannot be compared, so both are kept.
   """
@@ -329,7 +348,7 @@ defmodule FerricStore.Embedded.Session do
       case Native.await_news(session, reference) do
         # Apart from the others, which are quick only as long as they wait for nothing but the reference.
         :waiting when watches? -> await_or_hang_up(session, reference, timeout)
-        :waiting when wait == :work -> await_work(session, arguments, reference, timeout)
+        :waiting when wait == :work -> await_work(session, [arguments], reference, timeout)
         :waiting -> await_unblocked(session, reference, timeout)
         outcome -> outcome
       end
@@ -347,6 +366,55 @@ defmodule FerricStore.Embedded.Session do
         {if(Native.is_in_doubt(session), do: Table.error(:stopped_in_doubt), else: stopped()), 0}
     end
   end
+
+  # The replies to commands that were sent together. Those that get none have had no effect.
+  defp collect({_store, _database, _handle, session} = place, sent) do
+    {replies, next} = Native.collect_round(session)
+    replies ++ collect(place, Enum.drop(sent, length(replies)), next)
+  end
+
+  defp collect(_place, _unanswered, :read), do: []
+
+  # A read is repeated only if it cannot see a later write of its pipeline.
+  defp collect(_place, unanswered, nil) do
+    in_doubt = unanswered |> Enum.reverse() |> Enum.drop_while(&(not Native.may_write(&1)))
+    List.duplicate(Table.error(:leader_changed), length(in_doubt))
+  end
+
+  defp collect(place, unanswered, :close) do
+    Enum.each(keys_of(place), &Process.delete/1)
+    fail(unanswered, :leader_changed, :disconnected)
+  end
+
+  defp collect({store, _database, handle, session} = place, unanswered, _waiting) do
+    timeout = Deadline.limit(:infinity)
+    watches? = Process.get(@socket, false)
+    reference = :erlang.monitor(:process, Store.owner_of(store, handle), alias: :demonitor)
+
+    outcome =
+      case Native.await_news(session, reference) do
+        :waiting when watches? -> await_or_hang_up(session, reference, timeout)
+        :waiting -> await_work(session, unanswered, reference, timeout)
+        outcome -> outcome
+      end
+
+    Process.demonitor(reference, [:flush])
+
+    case outcome do
+      :done ->
+        collect(place, unanswered)
+
+      :timeout ->
+        close(place)
+        fail(unanswered, :leader_timeout, :command_timeout)
+
+      _ended ->
+        fail(unanswered, :stopped_in_doubt, :stopped)
+    end
+  end
+
+  defp fail(commands, of_write, of_read),
+    do: Enum.map(commands, &Table.error(if Native.may_write(&1), do: of_write, else: of_read))
 
   # A blocked command is called again even after the deadline, because it may have been handed an
   # element. It is abandoned only if it blocks again after a wait that was cancelled at once.
@@ -366,16 +434,21 @@ defmodule FerricStore.Embedded.Session do
 
   # As in `await_reply/4`, the reply to a write that the leader may have run can be the only copy.
   # Forwarding ends that wait itself when the leader is lost.
-  defp await_work(session, arguments, reference, timeout) do
+  defp await_work(session, commands, reference, timeout) do
     receive do
       {^reference, outcome} -> outcome
       {:DOWN, ^reference, _process, _pid, _reason} -> :ended
     after
       timeout ->
-        must_wait? = Native.is_in_doubt(session) and not dispensable?(arguments)
+        must_wait? = Native.is_in_doubt(session) and not all_dispensable?(commands)
         await(reference, if(must_wait?, do: :infinity, else: 0))
     end
   end
+
+  defp all_dispensable?([command]), do: dispensable?(command)
+
+  defp all_dispensable?(commands),
+    do: Enum.all?(commands, &(dispensable?(&1) or not Native.may_write(&1)))
 
   defp dispensable?([name | rest]) do
     name = String.upcase(name, :ascii)

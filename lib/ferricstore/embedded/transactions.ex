@@ -128,6 +128,9 @@ defmodule FerricStore.Embedded.Transactions do
       iex> FerricStore.pipeline(fn -> for n <- 1..3, do: FerricStore.rpush("list", n) end)
       [1, 2, 3]
 
+  In a cluster, prefer a list: its commands travel to their leaders together. Each call in a function
+  needs its result, so it waits for its own commit unless this node is its leader.
+
   Other clients can see some of the writes before the rest. With `atomic: true`, a list of commands
   runs as one `MULTI`/`EXEC` transaction. All commands use the pipeline's database.
 
@@ -157,7 +160,7 @@ defmodule FerricStore.Embedded.Transactions do
       cond do
         once != nil -> pipe_once(site, Once.new(once, site), commands, atomic?)
         atomic? -> together(site, commands)
-        true -> batch(site, fn -> Enum.map(commands, &Raw.run(site, &1)) end)
+        true -> batch(site, fn -> Raw.run_all(site, commands) end)
       end
     end)
   end
@@ -172,9 +175,7 @@ defmodule FerricStore.Embedded.Transactions do
   defp pipe_once(site, once, commands, _atomic?) do
     batch(site, fn ->
       with claimed when is_binary(claimed) <- Scope.run(site, Once.claim(once, commands)) do
-        Enum.with_index(commands, fn command, index ->
-          Scope.run(site, Once.wrap(Once.step(once, index), command))
-        end)
+        Scope.run_all(site, Enum.with_index(commands, &Once.wrap(Once.step(once, &2), &1)))
       end
     end)
   end

@@ -14,6 +14,12 @@ defmodule FerricStore.REST.Runner do
   # has the same limit for transactions.
   @max_reply_bytes 256 * 1024 * 1024
 
+  # Common writes whose replies take a few bytes, unless they have the option GET.
+  @short_writes ~w(SET SETEX PSETEX SETNX MSET MSETNX APPEND INCR INCRBY DECR DECRBY DEL UNLINK EXPIRE
+                   PEXPIRE EXPIREAT PEXPIREAT PERSIST HSET HMSET HSETNX HINCRBY HDEL LPUSH RPUSH LTRIM
+                   SADD SREM ZADD ZINCRBY ZREM XADD XACK SETBIT PFADD GEOADD JSON.SET PUBLISH)
+  @max_batch_arguments 4096
+
   @out_of_memory "OOM not run: the replies before it fill the memory budget; " <>
                    "send a shorter pipeline, or raise FERRICSTORE_MAX_MEMORY"
 
@@ -29,21 +35,64 @@ defmodule FerricStore.REST.Runner do
 
   @doc "An enumerable of `t:FerricStore.REST.JSON.command/0`, which wait for the disk together."
   @spec pipeline(Session.place(), Enumerable.t(), boolean()) :: outcome()
-  def pipeline(place, commands, encoded?),
-    do: pipeline(place, commands, encoded?, fn words, _index -> Session.call(place, words) end)
+  def pipeline(place, commands, encoded?) do
+    commands
+    |> Stream.chunk_while({[], 0}, &gather/2, &{:cont, Enum.reverse(elem(&1, 0)), {[], 0}})
+    |> run_batches(place, encoded?, fn
+      [words], _index -> in_list(Session.call(place, words))
+      batch, _index -> Session.call_ahead(place, batch)
+    end)
+  end
 
   @doc "The same with a function that is given each command and its index, and calls it."
   @spec pipeline(Session.place(), Enumerable.t(), boolean(), caller) :: outcome()
         when caller: (Native.command(), non_neg_integer() -> {term(), Native.wait()})
   def pipeline(place, commands, encoded?, caller) do
-    commands = Stream.with_index(commands)
-    start = {Results.new(place, encoded?), 0, nil}
+    commands
+    |> Stream.map(&[&1])
+    |> run_batches(place, encoded?, fn [words], index -> in_list(caller.(words, index)) end)
+  end
 
+  defp in_list({reply, wait}), do: {[reply], wait}
+
+  # A batch may travel to a leader as a whole. So that a long reply can still stop the pipeline, any
+  # command that may have one is a batch of its own. `room` counts arguments.
+  defp gather(command, {batch, room}) do
+    cond do
+      not short_write?(command) -> {:cont, Enum.reverse(batch), {[command], 0}}
+      length(command) <= room -> {:cont, {[command | batch], room - length(command)}}
+      true -> {:cont, Enum.reverse(batch), {[command], @max_batch_arguments - length(command)}}
+    end
+  end
+
+  defp short_write?([name | rest]),
+    do:
+      upper(name) in @short_writes and
+        not Enum.any?(Enum.drop(rest, 2), &(byte_size(&1) == 3 and upper(&1) == "GET"))
+
+  defp short_write?(_other), do: false
+
+  defp run_batch([], _caller, state), do: state
+
+  defp run_batch([command | _] = batch, caller, {results, position, stopped}) do
+    {replies, wait} =
+      case stopped || admit(command) do
+        :ok -> caller.(batch)
+        error -> {[error], 0}
+      end
+
+    results = Enum.reduce(replies, results, &Results.add(&2, &1))
+    stopped = stopped || stop(command, hd(replies), results)
+    state = {results, Session.later(position, wait), stopped}
+    run_batch(Enum.drop(batch, length(replies)), caller, state)
+  end
+
+  defp run_batches(batches, place, encoded?, caller) do
     {results, position, _stopped} =
-      Enum.reduce(commands, start, fn {command, index}, {results, position, stopped} ->
-        {reply, wait} = if stopped, do: {stopped, 0}, else: call(caller, command, index)
-        results = Results.add(results, reply)
-        {results, Session.later(position, wait), stopped || stop(command, reply, results)}
+      batches
+      |> Stream.with_index()
+      |> Enum.reduce({Results.new(place, encoded?), 0, nil}, fn {batch, index}, state ->
+        run_batch(batch, &caller.(&1, index), state)
       end)
 
     json = Results.finish(results)
@@ -92,13 +141,6 @@ defmodule FerricStore.REST.Runner do
 
   defp stop(_command, _reply, %{fits?: false}), do: {:error, @out_of_memory}
   defp stop(_command, _reply, _results), do: nil
-
-  defp call(caller, words, index) do
-    case admit(words) do
-      :ok -> caller.(words, index)
-      error -> {error, 0}
-    end
-  end
 
   @doc "Refuses what cannot be run over HTTP."
   @spec admit(JSON.command()) :: :ok | {:error, String.t()}

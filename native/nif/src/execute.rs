@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use ferric_commands::Args;
+use ferric_commands::table::{self, Flag};
 use ferric_engine::Lsn;
 use ferric_server::versions;
 use ferric_server::{Control, Next, Progress, Server, Session};
@@ -17,6 +19,8 @@ use crate::{atoms, json, terms, waiting};
 const MAX_KEPT_REPLY_BYTES: usize = 4 << 10;
 /// The number of a command's arguments that fit without a heap allocation.
 const INLINE_ARGS: usize = 8;
+/// How many commands may join another's round, so that the call fits into a time slice.
+const MAX_JOINING_COMMANDS: usize = 1000;
 /// A scheduler's time slice in microseconds.
 const SLICE_US: u128 = 1000;
 /// A command gets a stack of its own if its scheduler has less than this left. That is so on the
@@ -51,6 +55,53 @@ fn call_dirty<'a>(
     command: Term<'a>,
 ) -> NifResult<Term<'a>> {
     with_stack(|| run_one(env, &client, command, true))
+}
+
+/// Like `call`. Also returns how many of the `following` commands were sent to a leader with it.
+#[rustler::nif]
+fn call_ahead<'a>(
+    env: Env<'a>,
+    client: ResourceArc<Client>,
+    command: ListIterator<'a>,
+    following: ListIterator<'a>,
+) -> NifResult<(Term<'a>, usize)> {
+    let args = arguments(command)?;
+    let following = following.take(MAX_JOINING_COMMANDS);
+    let mut following = following.map_while(|it| it.decode().and_then(arguments).ok());
+    let mut joined = 0;
+    let mut offer = |join: &mut dyn FnMut(Args<'_>) -> bool| {
+        joined = following.by_ref().take_while(|args| !args.is_empty() && join(args)).count();
+    };
+    let outcome = with_stack(|| {
+        run_call(env, &client, false, |server, session, out| {
+            server.call_ahead(session, &args, &mut offer, out, false)
+        })
+    })?;
+    Ok((outcome, joined))
+}
+
+/// See [`Server::collect_round`].
+#[rustler::nif]
+fn collect_round(env: Env<'_>, client: ResourceArc<Client>) -> NifResult<Term<'_>> {
+    let mut session_state = session_state(&client)?;
+    let SessionState { session, awaited, .. } = &mut *session_state;
+    let mut replies = Vec::new();
+    let next = client.store.server().collect_round(session, &mut replies);
+    *awaited = Some(WaitCondition::Job);
+    waiting::deliver_here(env);
+    let replies = with_stack(|| terms::from_replies(env, &replies))?;
+    Ok((replies, next.map(|next| next_term(env, session, &next))).encode(env))
+}
+
+/// Whether a command that may share a round can change anything.
+#[rustler::nif]
+fn may_write(command: ListIterator<'_>) -> NifResult<bool> {
+    let entry = table::named_by(&arguments(command)?);
+    Ok(entry.is_some_and(|it| it.has(Flag::Write) || it.has(Flag::MayReplicate)))
+}
+
+fn arguments<'a>(command: ListIterator<'a>) -> NifResult<SmallVec<[&'a [u8]; INLINE_ARGS]>> {
+    command.map(|word| word.decode::<Binary<'a>>().map(|word| word.as_slice())).collect()
 }
 
 fn with_stack<R>(run: impl FnOnce() -> R) -> R {
@@ -211,10 +262,7 @@ fn run_one<'a>(
     long: bool,
 ) -> NifResult<Term<'a>> {
     if let Ok(binaries) = command.decode::<ListIterator<'a>>() {
-        let binaries: SmallVec<[Binary<'a>; INLINE_ARGS]> =
-            binaries.map(|word| word.decode()).collect::<NifResult<_>>()?;
-        let args: SmallVec<[&[u8]; INLINE_ARGS]> = binaries.iter().map(Binary::as_slice).collect();
-        return run_arguments(env, client, &args, long);
+        return run_arguments(env, client, &arguments(binaries)?, long);
     }
     // A command that was left as JSON has too many arguments to decode on a normal scheduler.
     let (_json, _first_two, text) = command.decode::<(Atom, Term<'a>, Binary<'a>)>()?;
@@ -236,12 +284,21 @@ fn run_arguments<'a>(
     args: &[&[u8]],
     long: bool,
 ) -> NifResult<Term<'a>> {
+    run_call(env, client, long, |server, session, out| server.call(session, args, out, long))
+}
+
+fn run_call<'a>(
+    env: Env<'a>,
+    client: &Client,
+    long: bool,
+    run: impl FnOnce(&Server, &mut Session, &mut Vec<u8>) -> Progress,
+) -> NifResult<Term<'a>> {
     let mut session_state = session_state(client)?;
     let SessionState { session, replies, awaited, generation } = &mut *session_state;
     replies.clear();
     let server = client.store.server();
     *generation = server.generation();
-    let progress = server.call(session, args, replies, long);
+    let progress = run(&server, session, replies);
     if !long {
         charge(env, progress.took);
     }

@@ -26,6 +26,80 @@ defmodule FerricStore.Embedded.ClusterTest do
     assert for({row, it} <- seen, it != expected[row], do: {row, it, expected[row]}) == []
   end
 
+  test "the writes of a pipeline on a follower share their syncs", %{nodes: nodes} do
+    [leader, follower, _] = roles(nodes)
+    syncs = fn -> api(leader, :stats, []).syncs end
+    sets = for number <- 1..200, do: ~w(SET piped:#{number} value)
+
+    over_http = """
+    alias FerricStore.Embedded.Scope
+    {:ok, place} = Scope.at(FerricStore, 0, &Scope.place(&1, :shared))
+    {:ok, json} = FerricStore.REST.Runner.pipeline(place, sets, false)
+    for _ <- :binary.matches(IO.iodata_to_binary(json), "OK"), do: :ok
+    """
+
+    for code <- [
+          "FerricStore.pipeline(sets)",
+          ~s/FerricStore.pipeline(sets, once: "sets")/,
+          over_http
+        ] do
+      before = syncs.()
+      assert run(follower, code, sets: sets) == List.duplicate(:ok, 200)
+      assert (syncs.() - before) in 1..100
+    end
+  end
+
+  test "a mixed pipeline has the same replies on a follower as on the leader", %{nodes: nodes} do
+    [leader, follower, _] = roles(nodes)
+
+    commands =
+      [~w(SET n 1), ~w(GET n), ~w(LPUSH n x), ~w(GET), ~w(INCR n), ~w(NOSUCH), ~w(SELECT 1)] ++
+        [~w(RPUSH once x), ~w(BLPOP once 0), ~w(BLPOP once 0.01), ~w(ECHO hi), ~w(MULTI)] ++
+        [~w(INCR n), ~w(GET n), ~w(EXEC), ["SET", "long", String.duplicate("x", 300_000)]] ++
+        List.duplicate(~w(GET long), 8) ++ List.duplicate(~w(INCR n), 1100) ++ [~w(DEL n long)]
+
+    code = "commands |> FerricStore.pipeline() |> Enum.map(&:erlang.phash2/1)"
+    assert run(follower, code, commands: commands) == run(leader, code, commands: commands)
+  end
+
+  test "a pipeline's timeout does not drop elements that the leader pops", %{nodes: nodes} do
+    [leader, follower, _] = roles(nodes)
+    2 = api(leader, :rpush, ["pair", ~w(a b)])
+    commands = [~w(SET popping yes), ~w(LPOP pair), ~w(LPOP pair)]
+    assert api(follower, :pipeline, [commands, [timeout: 0]]) == [:ok, "a", "b"]
+  end
+
+  test "a pipeline that times out leaves only its writes in doubt", %{nodes: nodes} do
+    [leader, follower, _] = roles(nodes)
+    :ok = api(follower, :set, ["late", 0])
+    os_pid = call(leader, System, :pid, [])
+    on_exit(fn -> signal(os_pid, "CONT") end)
+    signal(os_pid, "STOP")
+    replies = api(follower, :pipeline, [[~w(GET late), ~w(SET late 1)], [timeout: 0]])
+    signal(os_pid, "CONT")
+    assert Enum.map(replies, &Error.Table.name/1) == [:command_timeout, :leader_timeout]
+    # It waits for the abandoned write, which must not appear during another test.
+    assert api(follower, :del, ["late"]) == 1
+  end
+
+  test "pipelines run each command once during a leadership transfer", %{nodes: nodes} do
+    [leader, follower, _] = roles(nodes)
+
+    counting =
+      async(follower, """
+      Stream.repeatedly(fn -> FerricStore.pipeline(List.duplicate(~w(INCR moving), 100)) end)
+      |> Stream.take_while(fn _replies -> FerricStore.get("moved") == nil end)
+      |> Enum.concat()
+      """)
+
+    wait_until(fn -> api(leader, :get, ["moving"]) end)
+    call(leader, FerricStore.Cluster, :transfer_leader, [])
+    wait_until(fn -> hd(roles(nodes)) != leader end)
+    :ok = api(follower, :set, ["moved", "yes"])
+    replies = await(counting)
+    assert replies == Enum.to_list(1..length(replies)//1)
+  end
+
   test "a node that is paused or killed comes back in its VM, and follows again", %{nodes: nodes} do
     for how <- [:pause, :kill] do
       [leader, follower, _] = roles(nodes)

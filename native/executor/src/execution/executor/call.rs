@@ -16,6 +16,10 @@ use crate::node::forward::round::with_first;
 use crate::node::server::Server;
 use crate::node::session::Session;
 
+/// Offers a pipeline's next commands to a function, until that returns false: the command has not
+/// joined the round, and has not run.
+type Following<'f> = &'f mut dyn FnMut(&mut dyn FnMut(Args<'_>) -> bool);
+
 impl Server {
     /// Runs one command given as arguments. With [`Next::Again`], [`Next::Busy`], [`Next::Long`],
     /// [`Next::Cold`] or [`Next::Waiting`] it has not finished and has to be submitted again.
@@ -23,6 +27,20 @@ impl Server {
         &self,
         session: &mut Session,
         args: &[&[u8]],
+        out: &mut Vec<u8>,
+        long: bool,
+    ) -> Progress {
+        self.call_ahead(session, args, &mut |_| {}, out, long)
+    }
+
+    /// Like [`Server::call`]. If the command goes to another node, the following ones may join its
+    /// round. If any has, continue with [`Server::collect_round`] instead of submitting it again.
+    #[inline]
+    pub fn call_ahead(
+        &self,
+        session: &mut Session,
+        args: &[&[u8]],
+        following: Following<'_>,
         out: &mut Vec<u8>,
         long: bool,
     ) -> Progress {
@@ -34,7 +52,7 @@ impl Server {
             if !self.serves() {
                 return not_leader(out, start, Next::Read);
             }
-            return self.call_now(session, &permit, args, out, long).0;
+            return self.call_now(session, &permit, args, following, out, long).0;
         }
         match self.resume_forwarded(session, &permit, out, false, long) {
             Resumed::Ready => {}
@@ -49,15 +67,35 @@ impl Server {
         }
         let again = std::mem::take(&mut session.forward.again);
         if again.is_empty() {
-            return self.call_now(session, &permit, args, out, long).0;
+            return self.call_now(session, &permit, args, following, out, long).0;
         }
         // A command that has been blocked comes back with other arguments, such as XREAD's IDs.
         let (progress, stopped) =
-            with_first(&again, |args| self.call_now(session, &permit, args, out, long));
+            with_first(&again, |args| self.call_now(session, &permit, args, following, out, long));
         if stopped {
             session.forward.again = again;
         }
         progress
+    }
+
+    /// Appends the replies that have arrived for a round of [`Server::call_ahead`]. After
+    /// [`Next::Read`], the unanswered commands have had no effect, and have to be submitted again.
+    /// After `None`, their outcome is unknown.
+    pub fn collect_round(&self, session: &mut Session, out: &mut Vec<u8>) -> Option<Next> {
+        let permit = self.permit_call(session);
+        match self.resume_forwarded(session, &permit, out, false, false) {
+            Resumed::Ready | Resumed::Answered => {
+                session.forward.again = Vec::new();
+                Some(Next::Read)
+            }
+            Resumed::Unknown => None,
+            Resumed::Stopped(next) => {
+                if next == Next::Control(Control::Close) {
+                    session.close();
+                }
+                Some(next)
+            }
+        }
     }
 
     /// Also returns whether the command has stopped without any effect.
@@ -67,13 +105,14 @@ impl Server {
         session: &mut Session,
         permit: &Permit<'_>,
         args: Args<'_>,
+        following: Following<'_>,
         out: &mut Vec<u8>,
         long: bool,
     ) -> (Progress, bool) {
         let (start, now_us) = (out.len(), wall_clock_us());
         let mut batch = Batch::new(self, session, permit, out, long, now_us);
         batch.begin(true);
-        let arg_bytes: usize = args.iter().map(|arg| arg.len()).sum();
+        let mut arg_bytes: usize = args.iter().map(|arg| arg.len()).sum();
         batch.is_large = arg_bytes > MAX_UNCHARGED_ARG_BYTES;
         let (next, stopped) = match batch.call_or_resume(args) {
             Ran::Done => (Next::Read, false),
@@ -81,6 +120,15 @@ impl Server {
             Ran::Control(control) => (Next::Control(control), false),
             Ran::Stopped(next) => (next, true),
         };
+        if batch.session.forward.is_collecting() && next == Next::Read {
+            following(&mut |args| {
+                let has_joined = matches!(batch.intercept(args), Some(Ran::Done));
+                if has_joined {
+                    arg_bytes += args.iter().map(|arg| arg.len()).sum::<usize>();
+                }
+                has_joined
+            });
+        }
         let next = batch.send_round().unwrap_or(next);
         let (needs_lease, has_only_read) = (batch.needs_lease, batch.unrepeatable == 0);
         let missing = match next {
