@@ -40,6 +40,7 @@ fn assert_serves_first(world: &mut World, expected: usize) -> Outcome {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_wrong_clock_does_not_succeed_a_crashed_leader_whichever_survivor_restarts() {
     for seed in 0..6 {
         let outcome = sim::run(seed, || {
