@@ -192,18 +192,31 @@ fn a_push_to_an_expired_list_replaces_it() {
     assert!(replica.changes(&mut store).ends_with("RESTORE l"));
 }
 
-#[test]
-fn a_large_value_is_renamed_and_moved_without_being_sent() {
+/// Runs `commands` while the key `a` has a large value.
+fn assert_changes_of_large_value(commands: &str, expected: &str) {
     for (page_size, add) in [(0, "SADD"), (1024, "SADD"), (1024, "RPUSH")] {
         let mut store = source();
         store.write(&format!("CONFIG SET page-size {page_size}; {add} a {}", elements(700)));
         store.write(&format!("{add} a x"));
         store.server.engine().tidy_pages();
         let mut replica = Replica::synced(&store);
-        store.write("RENAME a b; MOVE b 1");
-        let expected = "UNLINK b; RENAME a b; UNLINK b; MOVE b 1";
+        store.write(commands);
         assert_eq!(replica.changes(&mut store), expected, "{add} {page_size}");
     }
+}
+
+#[test]
+fn a_large_value_is_renamed_and_moved_without_being_sent() {
+    let expected = "UNLINK b; RENAME a b; UNLINK b; MOVE b 1";
+    assert_changes_of_large_value("RENAME a b; MOVE b 1", expected);
+}
+
+#[test]
+fn a_large_value_that_a_transaction_renames_is_not_sent() {
+    assert_changes_of_large_value(
+        "MULTI; RENAME a b; PEXPIREAT b 99999999999999; SET a new; EXEC",
+        "UNLINK b; RENAME a b; PEXPIREAT b 99999999999999; SET a new",
+    );
 }
 
 #[test]
@@ -417,20 +430,6 @@ fn a_restored_store_has_no_consent_to_overwrite_a_replica_without_an_id() {
     assert!(Replica::ask(&restored, "?", 0).1.contains("has been restored"));
     restored.write("CONFIG SET serve-replicas yes");
     Replica::synced(&restored);
-}
-
-#[test]
-fn a_large_value_that_a_transaction_renames_is_not_sent() {
-    for (page_size, add) in [(0, "SADD"), (1024, "SADD"), (1024, "RPUSH")] {
-        let mut store = source();
-        store.write(&format!("CONFIG SET page-size {page_size}; {add} a {}", elements(700)));
-        store.write(&format!("{add} a x"));
-        store.server.engine().tidy_pages();
-        let mut replica = Replica::synced(&store);
-        store.write("MULTI; RENAME a b; PEXPIREAT b 99999999999999; SET a new; EXEC");
-        let expected = "UNLINK b; RENAME a b; PEXPIREAT b 99999999999999; SET a new";
-        assert_eq!(replica.changes(&mut store), expected, "{add} {page_size}");
-    }
 }
 
 #[test]
