@@ -9,6 +9,7 @@ from pathlib import Path
 
 import buckets
 import clusters
+import followers
 import groups
 import releases
 import single
@@ -16,23 +17,28 @@ import splits
 from servers import Upgrade, port_mapper
 
 ALL = tuple(releases.BUILD_NAMES)
-WITH_GROUPS = ("3327e68a", "34875108")
+WITH_FOLLOWERS = ("3b7a3d59",)
+WITH_SPLITS_BY_COPY = ("3327e68a", "34875108")
+WITH_GROUPS = (*WITH_FOLLOWERS, *WITH_SPLITS_BY_COPY)
 WITH_CLUSTERS = (*WITH_GROUPS, "8adf7f8a", "1eb4713")
 
 SCENES: dict[str, tuple[Callable[[Upgrade], None], tuple[str, ...]]] = {
     "server": (single.server, ALL),
     "embedded": (single.embedded, ALL),
     "backup": (single.backup, ALL),
-    "new-store": (single.new_store, ("3327e68a", "34875108")),
+    "new-store": (single.new_store, WITH_GROUPS),
     "search": (single.search, ("34875108",)),
-    "bucket": (buckets.server, ("3327e68a", "34875108", "8adf7f8a")),
+    "bucket": (buckets.server, (*WITH_GROUPS, "8adf7f8a")),
     "cluster": (clusters.rolling, WITH_CLUSTERS),
     "snapshots": (clusters.snapshots, WITH_CLUSTERS),
     "cluster-backup": (clusters.backup, ("34875108", "8adf7f8a")),
     "version-1": (clusters.version_1, ("1eb4713",)),
     "version-1-backup": (clusters.backup_of_version_1, ("1eb4713",)),
     "groups": (groups.rolling, WITH_GROUPS),
-    "mid-split": (splits.unfinished, WITH_GROUPS),
+    "mid-split": (splits.unfinished, WITH_SPLITS_BY_COPY),
+    "standby": (followers.standby, WITH_FOLLOWERS),
+    "first-copy": (followers.first_copy, WITH_FOLLOWERS),
+    "replica": (followers.replica, WITH_FOLLOWERS),
 }
 
 

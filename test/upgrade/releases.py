@@ -28,7 +28,8 @@ class Release:
 
 # The names that scripts/lib/releases has for them.
 BUILD_NAMES = {
-    "3327e68a": "previous",
+    "3b7a3d59": "previous",
+    "3327e68a": "no-standbys",
     "34875108": "split-only",
     "8adf7f8a": "unsharded",
     "1eb4713": "single-server",

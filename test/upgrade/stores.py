@@ -9,6 +9,7 @@ import tempfile
 from pathlib import Path
 
 import buckets
+import followers
 import releases
 from servers import POLL_INTERVAL_S, Node, Upgrade, port_mapper
 from single import save_catalog
@@ -157,9 +158,35 @@ def move(upgrade: Upgrade) -> None:
     pack(f"move-{upgrade.old.name}", [source.directory, target.directory])
 
 
+def followed(upgrade: Upgrade) -> None:
+    """A killed source, a standby that lacks its last write, and what a Redis replica would ask."""
+    source = upgrade.server("source", serve_replicas="on", max_memory="16mb")
+    client = source.launch().connect()
+    replica = followers.start_replica(upgrade, source)
+    for _ in range(2):
+        followers.pass_write(source, replica)
+    info = replica.client().info("replication")
+    request = upgrade.directory / "request"
+    request.write_text(f"PSYNC {info['master_replid']} {int(info['slave_repl_offset']) + 1}\n")
+    replica.kill()
+    save_catalog(source)
+    write_with_index_and_pages(client)
+    standby = followers.start_standby(upgrade, source, max_memory="16mb")
+    followers.pass_write(source, standby)
+    # Without a password it stops, so that it never connects to this run's port when it is opened.
+    operator = standby.client()
+    operator.pipeline([("CONFIG", "SET", "requirepass", ""), ("FERRICSTORE.FOLLOW", "RESUME")])
+    wait_until("it stops", lambda: operator.info()["migration_state"] == "stopped")
+    standby.stop()
+    client("SET", "last", 1)
+    source.kill()
+    pack(f"followed-{upgrade.old.name}", [source.directory, standby.directory, request])
+
+
 def main(commit: str) -> None:
     release = releases.earlier(commit)
-    for write in (server, move) if release.cluster_version >= 4 else (plain_server,):
+    writers = {5: [followed], 4: [server, move]}
+    for write in writers.get(release.cluster_version, [plain_server]):
         with tempfile.TemporaryDirectory() as directory:
             upgrade = Upgrade(release, release, Path(directory))
             with port_mapper(upgrade.directory), upgrade.cleanup:
