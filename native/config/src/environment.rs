@@ -12,6 +12,8 @@ use crate::{table, text};
 
 /// Carries the parameters of flags and redis.conf to the server: a line `name value` for each.
 pub(crate) const PARAMETERS: &str = "FERRICSTORE_PARAMETERS";
+/// Only the build reads it, but `scripts/run` builds and starts with one environment.
+const PREBUILT_LIBRARY: &str = "FERRICSTORE_LIBRARY";
 /// The largest secret file, in bytes.
 const MAX_SECRET_LEN: u64 = 64 << 10;
 /// Substrings that suggest that an unknown variable was meant to protect the server.
@@ -160,8 +162,9 @@ impl Environment {
 
     /// The names of variables that are set but belong to no setting.
     fn unknown(&self) -> impl Iterator<Item = &String> {
-        let known: Vec<String> = table::settings().flat_map(Setting::variables).collect();
-        self.variables.keys().filter(move |name| *name != PARAMETERS && !known.contains(name))
+        let mut known: Vec<String> = table::settings().flat_map(Setting::variables).collect();
+        known.extend([PARAMETERS, PREBUILT_LIBRARY].map(String::from));
+        self.variables.keys().filter(move |name| !known.contains(name))
     }
 
     /// Unknown variables that have our prefix.

@@ -101,6 +101,12 @@ fn misspelled_password_variables_are_recognized() {
 }
 
 #[test]
+fn the_variable_for_a_prebuilt_library_is_not_unknown() {
+    let environment = environment(&[("LIBRARY", "a.so"), ("LIBRARIES", "a.so")]);
+    assert_eq!(environment.unknown_variables().collect::<Vec<_>>(), ["FERRICSTORE_LIBRARIES"]);
+}
+
+#[test]
 fn the_peer_port_is_opened_on_every_bound_address() {
     let node = [("NODE_NAME", "a"), ("CLUSTER_NODES", "a@127.0.0.2:7000,b@127.0.0.3")];
     let load = |more| Settings::load(&environment(&[node[0], node[1], more]));
