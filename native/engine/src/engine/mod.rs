@@ -237,6 +237,7 @@ impl Engine {
 
     fn stop(&self) {
         self.core.close();
+        ferric_runtime::sim::probe::delay("while the threads are being stopped");
         self.core.residency.working_sets().stop();
         self.core.residency.fetcher().stop();
         self.core.storage.remote().offload().inspect(|cloud| cloud.stop());

@@ -7,6 +7,7 @@ mod cache_databases;
 mod catalog;
 mod commands;
 mod cursors;
+mod early_stop;
 mod executor;
 pub(crate) mod global_locks;
 mod held_keys;

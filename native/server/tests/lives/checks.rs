@@ -164,6 +164,30 @@ impl Checks<'_> {
         sim::set_wall_clock_lag(Duration::ZERO);
     }
 
+    /// A stop right after a start loses nothing, however its threads are delayed.
+    pub fn early_stop(&mut self) {
+        log::info!("early stop");
+        let copy = self.machine.copy();
+        sim::probe::set_delays(Some(Box::new(|place| match place {
+            "before chains are resolved" => Some(Duration::from_millis(1)),
+            "while the threads are being stopped" => Some(Duration::from_millis(50)),
+            _ => None,
+        })));
+        let settings = Settings { has_maintenance: true, ..self.settings };
+        let process = Process::start(&copy, settings).expect("a copy starts");
+        if self.rng.bool() {
+            process.engine().compact_now(Box::new(drop));
+        }
+        process.engine().close().expect("a copy closes");
+        sim::probe::set_delays(None);
+        let stopped = copy.copy();
+        process.discard();
+        clock::avoid_deadline();
+        let mut again = Process::start(&stopped, self.settings).expect("a copy starts again");
+        again.assert_contents(&self.history.current().contents(), "a start after an early stop");
+        again.discard();
+    }
+
     /// The log of an emptied store returns to a short file, whatever its past.
     pub fn shrinking(&self) {
         let plan = &self.machine.plan;

@@ -119,6 +119,9 @@ impl World {
         if one_in(checks.rng, 15) {
             checks.shrinking();
         }
+        if one_in(checks.rng, 10) {
+            checks.early_stop();
+        }
         let mut successors = Vec::new();
         if let Some((backup, state)) = remains.backup {
             checks.assert_has(&backup, &state, "the backup");

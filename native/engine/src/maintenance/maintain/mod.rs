@@ -415,7 +415,7 @@ impl Worker {
                 && self.manual.is_none()
                 && !state.space_wanted
                 && !((self.more_to_compact || self.monitor.is_busy()) && self.background)
-                && (self.resolver.is_done(&self.shared.core) || !self.background)
+                && (self.resolver.has_ended(&self.shared.core) || !self.background)
                 && (state.sealed.is_empty() || !self.background)
         };
         if idle(&state) {

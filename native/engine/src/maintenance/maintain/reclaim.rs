@@ -428,6 +428,9 @@ impl Worker {
 
     /// False when there is nothing left to do.
     fn manual_step(&mut self, manual: &mut Manual) -> Result<bool, String> {
+        if !self.resolver.is_done(&self.shared.core) {
+            return Err(CompactionError::Halted.to_string());
+        }
         let budget = self.current_budget();
         let (costly, none) = (self.costly_segments(&budget), BTreeSet::new());
         let only = Some(&manual.segments);

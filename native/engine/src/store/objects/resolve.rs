@@ -5,6 +5,9 @@
 //! needs is resolved first; the others follow in the background. Nothing is compacted until all are
 //! resolved: before that, the records of a chain are not known to be live.
 
+use ferric_runtime::sim::probe;
+
+use crate::base::probe::broken;
 use crate::format::address::ChainLocation;
 use crate::format::meta::Meta;
 use crate::format::record::delta::Member;
@@ -179,16 +182,23 @@ pub(crate) struct ChainResolver {
     spaces: Option<Vec<u32>>,
     /// Where the next table of the last of these begins.
     table: u64,
+    /// It has skipped chains, because the store is being closed.
+    is_incomplete: bool,
 }
 
 impl ChainResolver {
     pub(crate) fn new() -> ChainResolver {
-        ChainResolver { shard: 0, spaces: None, table: 0 }
+        ChainResolver { shard: 0, spaces: None, table: 0, is_incomplete: false }
     }
 
-    /// Whether the pass is done.
-    pub(crate) fn is_done(&self, core: &Core) -> bool {
+    /// Whether the pass has no further step.
+    pub(crate) fn has_ended(&self, core: &Core) -> bool {
         self.shard >= core.keyspace.shards().len()
+    }
+
+    /// Whether all chains are resolved, so that a record which is not counted as live is garbage.
+    pub(crate) fn is_done(&self, core: &Core) -> bool {
+        self.has_ended(core) && (!self.is_incomplete || broken!("skipped chains count as resolved"))
     }
 
     /// Resolves the chains of the next table; false when there is none.
@@ -217,8 +227,13 @@ impl ChainResolver {
         let of_slot = |slot: &Slot| UnresolvedEntry::of(self.shard as u16, id, *slot);
         let entries: Vec<UnresolvedEntry> = copy.slots.iter().filter_map(of_slot).collect();
         // Closing the store does not wait for the remaining chains.
-        let open = |_: &&[UnresolvedEntry]| !core.is_closed();
-        entries.chunks(BATCH).take_while(open).for_each(|batch| resolve(core, batch));
+        for batch in entries.chunks(BATCH) {
+            probe::delay("before chains are resolved");
+            self.is_incomplete |= core.is_closed();
+            if !self.is_incomplete {
+                resolve(core, batch);
+            }
+        }
         true
     }
 }
