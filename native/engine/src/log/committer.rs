@@ -183,7 +183,7 @@ impl Log {
 
     /// Takes all ready frames, including the open one.
     pub(super) fn take_frames(&self) -> Vec<SealedFrame> {
-        let mut tail = self.hold();
+        let mut tail = self.frame_holds.without_any(|| self.hold());
         tail.end_frame();
         // An opening frame is queued although it was being written, if a write followed meanwhile.
         let is_due = |frame: &SealedFrame| !frame.is_empty() || frame.start >= self.durable();

@@ -21,6 +21,7 @@ pub(crate) mod files;
 mod follow;
 mod growth;
 mod invariant;
+pub(crate) mod notes;
 mod opening;
 mod pacing;
 mod pipeline;
@@ -70,6 +71,7 @@ pub(crate) use files::{Files, Listing};
 #[cfg(test)]
 pub(crate) use files::{merged_path, segment_path};
 pub(crate) use follow::Received;
+use notes::{FrameHolds, NOTE};
 use pacing::Pacing;
 pub(crate) use prefault::Prefaulter;
 pub(crate) use publish::UncommittedFrames;
@@ -118,7 +120,11 @@ const ASYNC_WAKE_BYTES: u64 = 8 << 20;
 /// position then advances in short steps, and so do the writers that wait for it.
 const LARGE_FRAME_BYTES: u64 = 4 << 20;
 
+/// So many writers without a shard can append at a time.
+const MAX_WRITERS_WITHOUT_SHARD: u16 = 16;
+
 /// A record to be appended.
+#[derive(Clone, Copy)]
 pub(crate) struct Write<'a> {
     pub kind: Kind,
     pub space: u32,
@@ -185,10 +191,11 @@ pub(crate) struct Log {
     /// Writers reserve space here without a lock, and fall back to the tail's lock.
     reservation: Reservation<MAX_SHORT_WRITE>,
     tail: Mutex<Tail>,
-    /// The number of shards. It is also the writer number of a writer that has no shard locked.
+    /// The number of shards. The numbers of the writers that have no shard locked begin there.
     shards: u16,
-    /// Held by the writer that has no shard locked.
-    without_shard: Mutex<()>,
+    /// One for each of those writers.
+    without_shard: Box<[Mutex<()>]>,
+    frame_holds: FrameHolds,
     /// A record's sequence number is its address in units of [`ALIGN`], plus this offset. It
     /// changes only on a follower.
     numbering: AtomicU64,
@@ -226,12 +233,12 @@ pub(crate) struct Log {
 
 /// Whether a batch writes a page. It only moves bytes from an object to the log's buffer, so it
 /// does not wait for the disk. Otherwise clients that keep the disk busy would make the object grow
-/// without bound.
+/// without bound. A [note](notes) counts too, because its write has already been admitted.
 fn is_spill(writes: &[Write<'_>]) -> bool {
     matches!(
         writes,
         [Write { space: PAGES, kind: Kind::Put, .. }, .., Write { kind: Kind::Delta, .. }]
-    )
+    ) || matches!(writes, [it] if (it.kind, it.space, it.key) == (NOTE.kind, NOTE.space, NOTE.key))
 }
 
 impl Log {
@@ -243,10 +250,12 @@ impl Log {
         settings: &LogSettings,
         deferred_free: DeferredFree,
     ) -> Log {
-        // One writer for each shard, and one without a shard.
         tail.closed = settings.replication.is_some();
-        let reservation =
-            Reservation::new(usize::from(settings.shards) + 1, tail.end(), tail.closed);
+        // Each writer takes a part of every segment off the lock-free path.
+        let affordable = (segments.size() / MAX_SHORT_WRITE / 128).max(1);
+        let without_shard = affordable.min(settings.shards.min(MAX_WRITERS_WITHOUT_SHARD).into());
+        let writers = usize::from(settings.shards) + without_shard as usize;
+        let reservation = Reservation::new(writers, tail.end(), tail.closed);
         let numbering = numbering(tail.address, tail.sequence + 1);
         let durable = AtomicU64::new(mark.position);
         let submitted = AtomicU64::new(tail.frame_start);
@@ -263,7 +272,8 @@ impl Log {
             reservation,
             tail: Mutex::new(tail),
             shards: settings.shards,
-            without_shard: Mutex::default(),
+            without_shard: (0..without_shard).map(|_| Mutex::default()).collect(),
+            frame_holds: FrameHolds::default(),
             numbering: AtomicU64::new(numbering),
             durable,
             submitted,
@@ -376,7 +386,7 @@ impl Log {
         guard: &Guard,
         placed: impl FnMut(usize, u64),
     ) -> Result<(), WriteError> {
-        let _alone = self.without_shard.lock();
+        let _alone = self.without_shard[0].lock();
         self.append_in((self.shards, Tier::Image), writes, guard, placed)
     }
 
@@ -546,7 +556,7 @@ impl Log {
         if tail.closed {
             return Err(if self.follows() { WriteError::Following } else { WriteError::Closed });
         }
-        if tail.address - tail.frame_start >= LARGE_FRAME_BYTES {
+        if tail.is_large() && !self.frame_holds.any() {
             tail.end_frame();
         }
         if let Err(error) = self.admit(&tail, tier, len, is_spill) {
@@ -607,7 +617,7 @@ impl Log {
 
     /// Makes the next record begin a new frame.
     pub(crate) fn end_frame(&self) {
-        self.hold().end_frame();
+        self.frame_holds.without_any(|| self.hold().end_frame());
     }
 
     /// Adds a waiter for `lsn`; returns it if there is nothing to wait for.

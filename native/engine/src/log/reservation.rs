@@ -147,6 +147,16 @@ impl<const SHORT: u64> Reservation<SHORT> {
         len <= SHORT && self.next().is_some_and(|next| next + len <= limit.min(border))
     }
 
+    /// Whether `len` more bytes would end before the border, and the open frame is shorter than
+    /// `max_frame`. False while the word is held.
+    #[allow(dead_code, reason = "the loom models include this file and hold no frames")]
+    pub(crate) fn has_room(&self, len: u64, max_frame: u64) -> bool {
+        self.next().is_some_and(|next| {
+            next + len <= self.open.border.load(Ordering::Relaxed)
+                && next < self.open.frame_start.load(Ordering::Relaxed) + max_frame
+        })
+    }
+
     /// [`Reservation::take`] for the thread that holds the word, which advances it itself.
     pub(crate) fn take_held(&self, writer: usize, address: u64, len: u64) -> Claim<'_> {
         let writer = &*self.writers[writer];

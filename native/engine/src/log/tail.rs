@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use super::LARGE_FRAME_BYTES;
 use super::reservation::End;
 use crate::format::record::align_up;
 use crate::format::record::frame::{BLOCK, HEADER as FRAME_HEADER};
@@ -96,6 +97,11 @@ impl Tail {
     /// Whether `len` more bytes fit into the open frame.
     pub(crate) fn fits(&self, len: u64) -> bool {
         self.address + len <= self.segment_end
+    }
+
+    /// Whether the open frame should take no further large record.
+    pub(super) fn is_large(&self) -> bool {
+        self.address - self.frame_start >= LARGE_FRAME_BYTES
     }
 
     /// Seals the open frame unless it is empty, and begins the next one in the same segment.

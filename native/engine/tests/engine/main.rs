@@ -24,6 +24,7 @@ mod log_end;
 mod memory;
 mod model;
 mod names;
+mod notes;
 mod objects;
 mod old_formats;
 mod one_reading;

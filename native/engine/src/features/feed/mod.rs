@@ -5,6 +5,7 @@
 //! however large the frame is.
 
 mod logged;
+mod notes;
 mod past;
 mod position;
 mod source;
@@ -13,6 +14,7 @@ mod stored;
 
 pub use crate::store::core::ReaderHold;
 pub use logged::{Effect, Logged};
+pub use notes::Boundary;
 pub use past::Past;
 pub use position::Position;
 pub use source::Archived;
@@ -26,6 +28,7 @@ use crate::format::record::frame::{BLOCK, Frame};
 use crate::format::record::{HEADER, Header, Kind, checksum, u32_at};
 use crate::format::spaces::{PAGES, SpaceTable};
 use crate::log::Waiter;
+use crate::log::notes::NOTE;
 use crate::store::access::{Access, Key};
 use crate::store::pages::keys::UNCHANGED;
 use source::Source;
@@ -95,6 +98,7 @@ enum Kept {
     Changes,
     /// All but pages and the parts of bases.
     Values,
+    Notes,
 }
 
 impl Engine {
@@ -310,6 +314,7 @@ impl Reader<'_> {
             Kept::Changes => {
                 matches!(header.kind, Kind::Delta | Kind::Spaces) || header.space == PAGES
             }
+            Kept::Notes => (header.kind, header.space) == (NOTE.kind, NOTE.space),
             Kept::Short => value_len <= MAX_VALUE,
         };
         let kept = key_len + if is_kept { value_len } else { 0 };

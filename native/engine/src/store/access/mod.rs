@@ -29,6 +29,7 @@ mod keyspace;
 mod locks;
 mod log_order;
 mod lookup;
+mod notes;
 mod object;
 mod one_moment;
 mod order;
@@ -57,6 +58,7 @@ pub use held_keys::{MAX_HELD_KEYS, UsedKeys};
 use locks::{Keeping, KeptLock, LockedKeys};
 pub use locks::{LockUsage, Locked};
 pub(crate) use log_order::LogOrderEntry;
+pub use notes::Label;
 pub use order::{Gate, Restart, Role};
 pub use pages::Keep;
 pub use pinned_object::PinnedObject;
@@ -142,6 +144,7 @@ pub struct Access<'e> {
     /// The open transaction has found a key that has an expiry.
     has_met_expiry: bool,
     order: order::Order<'e>,
+    notes: notes::Notes<'e>,
     /// The second with which accesses to keys are recorded.
     now_s: u32,
     lock_timeout: Option<Duration>,
@@ -197,6 +200,7 @@ impl<'e> Access<'e> {
             uses_clock: Cell::new(false),
             has_met_expiry: false,
             order: order::Order::default(),
+            notes: notes::Notes::default(),
             now_s: core.time.steady_s(now_ms),
             lock_timeout: None,
             lookahead_wait: Duration::ZERO,

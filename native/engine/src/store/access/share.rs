@@ -60,11 +60,7 @@ impl Locked<'_, '_> {
         }
         let len = writes[0].total_len();
         let mut addresses: SmallVec<[u64; 2]> = SmallVec::new();
-        let core = self.access.core;
-        let shard = source.shard;
-        core.log.append_in((shard, self.access.tier), &writes, &self.access.guard, |_, at| {
-            addresses.push(at)
-        })?;
+        self.access.append((source.shard, self.access.tier), &writes, |at| addresses.push(at))?;
         self.shards.iter().for_each(|(_, shard)| shard.view.begin_batch(addresses[0]));
         let object = self.object_for(source, &found, becomes);
         let end = old.as_ref().map(|old| old.meta.end());

@@ -121,6 +121,7 @@ impl Locked<'_, '_> {
             replaced_len = Some(header.total_len());
             // The change feed may skip a root's record, so a change must not take its place.
             if !core.is_root(meta)
+                && access.notes.label.is_none()
                 && core.log.update_in_place((key.shard, slot.address()), &header, &write, guard)
             {
                 (address, replaced_len) = (slot.address(), Some(len));
@@ -139,8 +140,7 @@ impl Locked<'_, '_> {
             if old.is_none() {
                 access.admit_key(key)?;
             }
-            let writer = (key.shard, access.tier);
-            core.log.append_in(writer, &[write], guard, |_, at| address = at)?;
+            access.append((key.shard, access.tier), &[write], |at| address = at)?;
         }
         let entry = old.map(|found| (found.place, found.slot));
         access.point(shard, key, (entry, replaced_len), address, meta, len);
@@ -181,7 +181,7 @@ impl Locked<'_, '_> {
         }
         match ops {
             [Op::Put { key, meta, value }] => self.put_one(key, *meta, value),
-            [Op::Patch { key, meta, delta }] => {
+            [Op::Patch { key, meta, delta }] if self.access.notes.label.is_none() => {
                 self.begin_write(|| Some(key.space))?;
                 if self.patch_last(key, *meta, delta)? {
                     return Ok(());
@@ -207,7 +207,10 @@ impl Locked<'_, '_> {
     /// Writes a batch that changes only how a value is stored. The last operation is the value's,
     /// and any others are for the page key space.
     pub(super) fn write_unchanged(&mut self, ops: &[Op<'_>]) -> Result<(), WriteError> {
-        self.write_batch(ops, &vec![Change::Tended; ops.len()], None, true)
+        let label = self.access.replace_label(None);
+        let outcome = self.write_batch(ops, &vec![Change::Tended; ops.len()], None, true);
+        self.access.replace_label(label);
+        outcome
     }
 
     fn write_batch(
@@ -271,10 +274,7 @@ impl Locked<'_, '_> {
         if let Some((op, _)) = effective.iter().find(|it| adds_key(it)).filter(|_| plan.is_none()) {
             self.access.admit_key(op.key())?;
         }
-        let mut append = |tier| {
-            core.log
-                .append_in((shard, tier), &writes, &self.access.guard, |_, at| addresses.push(at))
-        };
+        let mut append = |tier| self.access.append((shard, tier), &writes, |at| addresses.push(at));
         let is_flush = only_deletes && plan.is_some_and(Arrangement::is_flush);
         match append(tier) {
             Err(WriteError::Full) if is_flush => append(Tier::Flush),

@@ -1,0 +1,59 @@
+//! Reads the [notes](crate::log::notes) of the committed log.
+
+use super::{FeedError, Kept, Position};
+use crate::Lsn;
+use crate::engine::Engine;
+use crate::format::record::frame::Term;
+use crate::format::spaces::SpaceTable;
+use crate::log::notes::NOTE;
+
+/// A place between two frames. It is the same on every store that shares the log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Boundary {
+    /// The number of the next frame, from 1.
+    pub frame: u64,
+    /// No record of that frame is below this address.
+    pub address: Lsn,
+}
+
+impl Engine {
+    /// The end of the committed log. Unlike [`Engine::feed_position`], this reads nothing.
+    pub fn committed_end(&self) -> Boundary {
+        let mark = self.core().log.mark();
+        Boundary { frame: mark.number, address: mark.position }
+    }
+
+    /// Visits all labels and notes that are committed after a boundary. Waits for the disk.
+    ///
+    /// # Errors
+    /// See [`FeedError`].
+    pub fn read_notes(
+        &self,
+        from: Boundary,
+        visit: &mut dyn FnMut(&[u8]),
+    ) -> Result<(), FeedError> {
+        let position = Position {
+            number: from.frame.checked_sub(1).ok_or(FeedError::Diverged)?,
+            address: from.address,
+            len: 0,
+            term: Term::default(),
+            digest: 0,
+            offset: 0,
+            part: 0,
+            spaces: SpaceTable::first(0),
+        };
+        let mut reader = self.read_changes(position, None, true)?;
+        reader.kept = Kept::Notes;
+        while reader.enter_next_frame()? {
+            while !reader.position.is_at_frame_end() {
+                let header = reader.read_record()?;
+                reader.position.offset += header.total_len();
+                let (key, value) = reader.record.split_at(header.key_len as usize);
+                if (header.kind, header.space, key) == (NOTE.kind, NOTE.space, NOTE.key) {
+                    visit(value);
+                }
+            }
+        }
+        Ok(())
+    }
+}
