@@ -33,7 +33,8 @@ defmodule FerricStore.Embedded.Messages do
   The subscription lasts until the process exits or calls `unsubscribe/2`. It is renewed
   automatically after two kinds of interruption, in which messages are lost:
 
-    * The store restarts. The process then receives `:ferric_resubscribed`.
+    * The store restarts, or a cluster's leader or the link to it fails. The process then receives
+      `:ferric_resubscribed`.
     * A burst exceeds `client-output-buffer-limit pubsub`, 32 MiB by default. The process receives
       `:ferric_overflow`, and then `:ferric_resubscribed`.
 

@@ -238,6 +238,7 @@ defmodule FerricStore.Embedded.Subscriber do
     Enum.any?(uses, fn {_use, lease} -> Sandbox.current?(lease) end)
   end
 
+  defp wanted?(["gap"], wanted), do: wanted != %{}
   defp wanted?(_other, _wanted), do: false
 
   defp tell(["message", channel, text], pid), do: send(pid, {:ferric_message, channel, text})
@@ -251,5 +252,6 @@ defmodule FerricStore.Embedded.Subscriber do
     end
   end
 
+  defp tell(["gap"], pid), do: send(pid, :ferric_resubscribed)
   defp tell(_other, _pid), do: :ok
 end

@@ -7,7 +7,6 @@ use std::time::Instant;
 use ferric_resp::pool;
 use ferric_server::clients::Client;
 use ferric_server::clients::orphans::{Footprint, Orphan};
-use ferric_server::forward::MAX_ROUND_BYTES;
 use ferric_server::{MailEvent, Next, PinnedReply, Server, Session};
 
 use crate::byte_queue::ByteQueue;
@@ -162,10 +161,10 @@ impl Connection {
 
     /// Whether there is input to read for the next round while another node has the current one.
     /// Each round takes a commit, and the socket's buffer alone holds too little to fill one.
-    pub(crate) fn gathers_round(&self) -> bool {
+    pub(crate) fn gathers_round(&self, server: &Server) -> bool {
         self.stream.readable
             && !self.stream.hung_up
-            && self.backlog.len() < MAX_ROUND_BYTES
+            && self.backlog.len() < server.round_bytes()
             && self.session.as_ref().is_some_and(Session::awaits_round)
     }
 

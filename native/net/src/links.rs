@@ -230,8 +230,8 @@ impl Shared {
         self.changed.notify_all();
     }
 
-    /// The nodes to keep a link to: those of this group, and with several groups the node itself and
-    /// those that it needs of the others.
+    /// The nodes to keep a link to: those of this group, those that it needs of other groups, and
+    /// at times the node itself.
     fn wanted_peers(&self, server: &Server) -> Vec<(String, String)> {
         let mut peers = if server.forwards() { self.peers.list() } else { Vec::new() };
         let own = server.node_name();
@@ -240,7 +240,7 @@ impl Shared {
                 peers.push(peer);
             }
         }
-        peers.extend(server.groups().has_groups().then(|| (own.to_owned(), String::new())));
+        peers.extend(server.needs_own_link().then(|| (own.to_owned(), String::new())));
         peers
     }
 

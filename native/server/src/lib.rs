@@ -80,7 +80,6 @@ pub mod forward {
     pub use crate::features::forward::outbound::{Outbound, WantedLane};
     pub use crate::features::forward::{Endpoint, HEARTBEAT_MS};
     pub use crate::node::forward::lanes::MAX_LANES;
-    pub use crate::node::forward::round::MAX_ROUND_BYTES;
     pub use crate::node::forward::{Busy, Drain};
     pub use crate::state::forward::{LinkError, Wake};
 }

@@ -2,7 +2,6 @@
 
 use std::time::Instant;
 
-use ferric_server::forward::MAX_ROUND_BYTES;
 use ferric_server::{Next, Server};
 use mio::event::Event;
 
@@ -64,7 +63,7 @@ impl EventLoop {
             State::Closing => self.read_ahead(key),
             // The end of the stream is only seen after the input that precedes it has been read.
             _ if connection.client.is_blocked() => self.read_ahead(key),
-            State::Waiting if connection.gathers_round() => self.read_ahead(key),
+            State::Waiting if connection.gathers_round(&self.server) => self.read_ahead(key),
             // The wait ends without further input. Meanwhile the socket applies backpressure.
             _ => {}
         }
@@ -75,7 +74,7 @@ impl EventLoop {
         let Some(connection) = find(&mut self.connections, key) else { return };
         if let Some(mut chunk) = connection.backlog.pop() {
             if self.server.forwards() {
-                connection.backlog.top_up(&mut chunk, MAX_ROUND_BYTES);
+                connection.backlog.top_up(&mut chunk, self.server.round_bytes());
             }
             connection.note_buffers(&self.server);
             return self.execute(key, &chunk);
@@ -154,7 +153,7 @@ impl EventLoop {
                 true
             }
             State::Closing => stream.readable,
-            State::Waiting if connection.gathers_round() => true,
+            State::Waiting if connection.gathers_round(&self.server) => true,
             _ => stream.readable && client.is_blocked(),
         };
         if is_ready {

@@ -373,6 +373,9 @@ impl<'c> Batch<'c> {
         bytes_in: usize,
         now_ms: u64,
     ) -> (Lsn, Duration, Exclusive) {
+        if self.access.holds_frame() {
+            self.write_receipt();
+        }
         if *next == Next::Control(Control::Close) {
             self.session.close();
         }

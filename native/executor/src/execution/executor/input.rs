@@ -152,7 +152,11 @@ impl Server {
         // Another node may be the leader by now, so these reads may be stale. Writes may or may not
         // survive, and an error reply would claim that they failed.
         out.truncate(start);
-        if session.repeat_reads() { Progress::of(Next::Again) } else { Progress::closed() }
+        if session.repeat_reads() {
+            return Progress::of(Next::Again);
+        }
+        session.forward.note_doubt();
+        Progress::closed()
     }
 }
 

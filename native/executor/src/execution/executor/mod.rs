@@ -23,6 +23,7 @@ mod missing;
 mod notice;
 mod postpone;
 mod reads;
+mod receipts;
 mod repeat;
 mod restart;
 mod resume;

@@ -35,6 +35,7 @@ impl Batch<'_> {
                 WakeReason::Reply(reply, wait) => {
                     let Some(wait) = self.server.rebase(self.session.forward.generation, wait)
                     else {
+                        self.session.forward.note_doubt();
                         if !self.session.own_thread {
                             self.reply.error(OwnError::LeaderChanged.text());
                         }
@@ -91,7 +92,7 @@ impl Batch<'_> {
         }
         self.access.set_has_priority(has_priority);
         let ran = match self.server.permit(self.session, entry, &args, CallOrigin::Top) {
-            Ok(()) => self.execute(entry, &args),
+            Ok(()) => self.execute_as_leader(entry, &args),
             // The user's rules have changed since the command blocked.
             Err(text) => {
                 self.refuse(Refusal::of(entry, text));

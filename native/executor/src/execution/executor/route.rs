@@ -181,7 +181,7 @@ impl Batch<'_> {
                 self.unrepeatable -= 1;
             }
         }
-        self.execute(entry, args)
+        self.execute_as_leader(entry, args)
     }
 
     /// Closes the connection or fails the command if the session cannot continue under this

@@ -140,25 +140,30 @@ impl Batch<'_> {
             // Only its own call can put those messages ahead of the reply.
             return Served::Ended(WakeReason::Again);
         }
-        // As for any command, a panic leaves consistent state.
-        let run = catch_unwind(AssertUnwindSafe(|| self.run_waiter(waiter, name)));
-        match run {
-            Ok(Ok(reply)) => {
+        if waiter.label.is_some() && client.is_killed() {
+            // Its entry node may already have been told that the command has not run.
+            return Served::Ended(WakeReason::Timeout);
+        }
+        let run = |batch: &mut Self| {
+            // As for any command, a panic leaves consistent state.
+            catch_unwind(AssertUnwindSafe(|| batch.run_waiter(waiter, name))).unwrap_or_else(|_| {
+                batch.access.roll_back();
+                Ok(OwnError::Internal.reply().into())
+            })
+        };
+        match self.with_receipt(waiter.label, run) {
+            Ok(reply) => {
                 let wait = if self.waits() { self.access.depends_on() } else { 0 };
                 Served::Ended(WakeReason::Reply(reply, wait))
             }
-            Ok(Err(Fault::Blocked(left))) => {
+            Err(Fault::Blocked(left)) => {
                 // The stream may now expire before the client's timer fires.
                 let end = left.map(|left| steady_ms() + left);
                 let is_early =
                     end.is_some_and(|end| waiter.alarm_ms().is_none_or(|alarm| end < alarm));
                 if is_early { Served::Ended(WakeReason::Again) } else { Served::StillBlocked }
             }
-            Ok(Err(_)) => Served::Ended(WakeReason::Again),
-            Err(_) => {
-                self.access.roll_back();
-                Served::Ended(WakeReason::Reply(OwnError::Internal.reply().into(), 0))
-            }
+            Err(_) => Served::Ended(WakeReason::Again),
         }
     }
 

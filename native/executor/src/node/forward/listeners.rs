@@ -36,22 +36,35 @@ pub fn receive_in_order(server: &Server, link: u64, arrival: Arrival<'_>) {
     }
     if !is_complete {
         log::warn!("disconnecting subscribers: too many messages wait for another group's");
-        disconnect_listeners(server);
+        disconnect_listeners(server, true);
     }
 }
 
-/// Closes the connections that only wait for messages, and would not notice that none come.
-pub fn disconnect_listeners(server: &Server) {
-    for client in server.clients().list() {
-        if client.receives_messages() && client.peer.transport != Transport::Embedded {
+/// Closes the connections that only wait for messages, and would not notice that none come. An
+/// embedded application cannot connect elsewhere, and is told only once the gap `has_ended`.
+pub fn disconnect_listeners(server: &Server, has_ended: bool) {
+    for client in server.clients().list().iter().filter(|it| it.receives_messages()) {
+        if client.peer.transport != Transport::Embedded {
             client.dismiss();
+        } else if has_ended {
+            send_gap(server, client);
         }
     }
 }
 
-/// Disconnects the clients that depend on another group's messages: when that group is lost, so
-/// that they can connect elsewhere, and when it returns, for those that have stayed here.
-pub(super) fn disconnect_for_group(server: &Server, hearing: Hearing) {
+/// Tells an embedded subscriber that it may have missed messages before this one.
+fn send_gap(server: &Server, client: &Arc<Client>) {
+    let Sending { limit, now_ms, .. } = Sending::now(server.config());
+    let message: Arc<[u8]> = b"*1\r\n$3\r\ngap\r\n"[..].into();
+    client.deliver(&message, None, limit, || now_ms);
+}
+
+/// The clients that depend on the messages of a group: when that is lost, so that they can connect
+/// elsewhere, and when it is heard again after a gap.
+pub(super) fn listeners_of(server: &Server, hearing: Hearing) -> Vec<Arc<Client>> {
+    if !(hearing.is_lost || hearing.has_resumed || hearing.has_own_gap) {
+        return Vec::new();
+    }
     let depends = |client: &Client| {
         // A Redis Cluster client has keys and shard channels of this group only.
         let is_local = client.is_cluster_mode.load(Relaxed);
@@ -61,20 +74,33 @@ pub(super) fn disconnect_for_group(server: &Server, hearing: Hearing) {
         has(Topic::Channel)
             || has(Topic::Pattern)
             || !is_local && (has(Topic::Shard) || tracks)
+            || hearing.has_own_gap && has(Topic::Shard)
             || client.monitor.load(Relaxed)
             || hearing.has_resumed && client.awaits_group.load(Relaxed)
     };
     let mut clients = server.clients().list();
     clients.retain(|client| {
-        depends(client)
-            && client.peer.transport != Transport::Embedded
-            && !server.node.discovery.service_of(&client.peer).is_sentinel()
+        depends(client) && !server.node.discovery.service_of(&client.peer).is_sentinel()
     });
-    if !clients.is_empty() {
-        let count = clients.len();
-        log::warn!("disconnecting {count} clients that may miss another group's messages");
+    clients
+}
+
+/// Makes sure that the result of [`listeners_of`] finds out.
+pub(super) fn report_gap(server: &Server, listeners: &[Arc<Client>], hearing: Hearing) {
+    let mut count = 0;
+    for client in listeners {
+        if client.peer.transport != Transport::Embedded {
+            client.revoke();
+            count += 1;
+        } else if client.is_subscriber() && (hearing.has_resumed || hearing.has_own_gap) {
+            send_gap(server, client);
+        }
     }
-    clients.iter().for_each(|client| client.revoke());
+    if count > 0 {
+        log::warn!(
+            "disconnecting {count} clients that may miss messages, after a leader or a link has failed"
+        );
+    }
 }
 
 /// Has each client of the Redis Cluster port call [`end_moved_subscriptions`].

@@ -10,20 +10,25 @@
 //!
 //! Every node keeps a link to every other one, and announces its role on the links that it accepts.
 //! A client has one *round* of commands in flight. A command is sent again only if the leader has
-//! declined it or it changes nothing, so a write runs at most once. With several groups, a round can
-//! be [scattered](scatter) over their leaders. Under load, a link has several [lanes].
+//! declined it, it changes nothing, or the log has no [receipt](receipts) for it, so a write never
+//! runs twice. With several groups, a round can be [scattered](scatter) over their leaders. Under
+//! load, a link has several [lanes].
 
 pub(crate) mod calls;
+mod continuity;
+pub mod doubts;
 pub mod drain;
 mod introduction;
 pub mod lanes;
 pub mod listeners;
 pub mod login;
 pub mod merge;
+pub mod receipts;
 pub mod replies;
 pub mod round;
 pub mod router;
 mod scatter;
+pub mod served;
 pub mod slot;
 mod streams;
 mod targets;

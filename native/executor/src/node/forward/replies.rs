@@ -19,7 +19,7 @@ use crate::node::groups::place::Place;
 use crate::node::server::Server;
 use crate::node::session::Session;
 use crate::state::blocked::Waiter;
-use crate::state::forward::wire::{Message, Stage};
+use crate::state::forward::wire::Stage;
 use crate::state::groups::routes::{Ownership, Routes};
 use crate::state::tracking::Sending;
 
@@ -76,14 +76,29 @@ impl Server {
             Some(stream) if session.forward.round.phase == Phase::Sent => stream.slot.take(),
             _ => return Resumed::Ready,
         };
-        let Update { stage, replies, left, is_streaming, took_ns, timeout_ms, since_us, extra } =
-            update;
+        let Update {
+            stage,
+            replies,
+            left,
+            recovered,
+            is_streaming,
+            took_ns,
+            timeout_ms,
+            since_us,
+            extra,
+        } = update;
         if takes_mail && !session.holds_mail() {
             take_mail(session, out);
         }
         if !replies.is_empty() {
             session.client().relayed_bytes.store(0, Relaxed);
-            note_answered(self, session, left, Duration::from_nanos(took_ns), replies.len());
+            note_answered(
+                self,
+                session,
+                (left, recovered),
+                Duration::from_nanos(took_ns),
+                replies.len(),
+            );
             let client = session.client();
             let interleaves = client.tracking().is_on()
                 && takes_mail
@@ -114,12 +129,23 @@ impl Server {
         round.wait.deadline_ms = deadline_after(timeout_ms).or(round.wait.deadline_ms);
         round.wait.since_us = round.wait.since_us.max(since_us);
         let resumed = match stage {
-            Some(stage @ (Stage::Done | Stage::Declined | Stage::Closed | Stage::Lost)) => {
+            Some(Stage::Recovered) if round.answered == round.commands.len() => {
+                session.forward.unblock = None;
+                session.forward.unbind();
+                return end_round(self, session, Stage::Done, Vec::new(), out);
+            }
+            Some(
+                stage @ (Stage::Done
+                | Stage::Declined
+                | Stage::Closed
+                | Stage::Lost
+                | Stage::Recovered),
+            ) => {
                 let unblock = unblock.or(session.forward.unblock);
                 session.forward.unblock = unblock.filter(|_| stage != Stage::Done);
                 return end_round(self, session, stage, extra, out);
             }
-            stage => continue_round(session, stage, extra),
+            stage => continue_round(self, session, stage, extra),
         };
         if takes_mail && !session.holds_mail() {
             take_mail(session, out);
@@ -170,7 +196,7 @@ fn resume_scattered(
         Some(stage) => end_round(server, session, stage, Vec::new(), out),
         None => {
             round.scatter = Some(scatter);
-            continue_round(session, None, Vec::new())
+            continue_round(server, session, None, Vec::new())
         }
     }
 }
@@ -203,19 +229,20 @@ fn interleave(server: &Server, session: &mut Session, replies: &[u8], out: &mut 
     }
 }
 
-/// Records statistics for a round's commands, except its last `left` bytes, as if they had run
-/// here.
+/// Records statistics for a round's answered commands, as if they had run here. See [`Update`].
 fn note_answered(
     server: &Server,
     session: &mut Session,
-    left: usize,
+    (left, recovered): (usize, usize),
     took: Duration,
     bytes_out: usize,
 ) {
     let round = &session.forward.round;
     let end = round.bytes.len().saturating_sub(left);
-    let (first, last) = (round.answered, round.commands.partition_point(|(_, at)| *at <= end));
-    session.forward.round.answered = last.max(first);
+    let first = round.answered;
+    let last = round.commands.partition_point(|(_, at)| *at <= end).max(first);
+    let last = round.commands.len().min(last + recovered);
+    session.forward.round.answered = last;
     let round = &session.forward.round;
     if round.purpose != Purpose::Commands {
         return;
@@ -282,13 +309,16 @@ fn take_mail(session: &Session, out: &mut Vec<u8>) {
 }
 
 /// Handles an update of a round that has not ended.
-fn continue_round(session: &mut Session, stage: Option<Stage>, extra: Vec<u8>) -> Resumed {
+fn continue_round(
+    server: &Server,
+    session: &mut Session,
+    stage: Option<Stage>,
+    extra: Vec<u8>,
+) -> Resumed {
     let id = session.id();
     let forward = &mut session.forward;
     match (stage, &forward.stream) {
-        (Some(Stage::Paused), Some(stream)) => {
-            stream.lane.outbox.send(Message::Resume { stream: id })
-        }
+        (Some(Stage::Paused), Some(stream)) => stream.resume(server),
         (Some(Stage::Blocked), Some(stream)) => {
             forward.unblock.take().map(|with_error| stream.link.unblock(id, with_error));
             forward.round.blocked = Some(extra);
@@ -324,7 +354,7 @@ fn end_round(
     session.client().set_blocked(false);
     session.client().relayed_bytes.store(0, Relaxed);
     let is_revoked = session.client().end_forwarding();
-    if matches!(stage, Stage::Closed | Stage::Lost) {
+    if matches!(stage, Stage::Closed | Stage::Lost | Stage::Recovered) {
         session.forward.unbind();
     }
     let resumed = match (round.purpose, stage) {

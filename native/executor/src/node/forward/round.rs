@@ -1,6 +1,7 @@
 //! A session's forwarding state, and its current round.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 
 use ferric_commands::Args;
@@ -11,6 +12,7 @@ use ferric_sharding::GroupId;
 
 use super::has_effects;
 use super::login::UnverifiedLogin;
+use super::receipts::Receipts;
 use super::router::Link;
 use super::scatter::Scatter;
 use super::slot::Slot;
@@ -24,7 +26,7 @@ use crate::state::forward::wire::RemoteWatch;
 use crate::state::transactions::Multi;
 
 /// No further command joins a round of this many bytes.
-pub const MAX_ROUND_BYTES: usize = 256 << 10;
+pub(super) const MAX_ROUND_BYTES: usize = 2 << 20;
 
 /// The purpose of a round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -129,6 +131,12 @@ impl Round {
         self.commands.iter().any(|(it, _)| it.has(Flag::Write) && it.command.keys.is_empty())
     }
 
+    /// Whether an unanswered command is subject to CLIENT PAUSE WRITE.
+    pub(super) fn writes_data(&self) -> bool {
+        let mut unanswered = self.commands.iter().skip(self.answered);
+        unanswered.any(|(entry, _)| entry.has(Flag::Write) || entry.has(Flag::MayReplicate))
+    }
+
     /// Whether an unanswered command may have had an effect.
     pub(super) fn is_in_doubt(&self) -> bool {
         // A transaction runs at its end, whichever of its commands are answered.
@@ -142,6 +150,10 @@ impl Round {
 pub struct Forward {
     /// On the leader: the session represents a client of another node.
     pub is_remote: bool,
+    /// On the leader: set if the entry node has asked for receipts of the current round.
+    pub receipts: Option<Box<Receipts>>,
+    /// The number of the last round for which this node has asked.
+    pub(super) last_number: AtomicU64,
     /// The session must run no more commands of its round.
     pub is_recalled: bool,
     /// The entry node relays streamed replies of the current round.
@@ -218,9 +230,17 @@ impl Forward {
 
     /// Ends the wait for a key on another node, as a timeout does.
     pub(crate) fn cancel_wait(&self) {
-        if let Some(stream) = &self.stream {
-            stream.link.unblock(stream.id, false);
+        if let Some(stream) = &self.stream
+            && !stream.link.unblock(stream.id, false)
+        {
+            // The round may be in doubt.
+            stream.slot.note_unblock(false);
         }
+    }
+
+    /// Notes that the session ends because this node cannot tell whether its writes are committed.
+    pub fn note_doubt(&mut self) {
+        self.receipts.iter_mut().for_each(|receipts| receipts.is_in_doubt = true);
     }
 
     /// Adds a command to the round that has begun.

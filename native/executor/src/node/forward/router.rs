@@ -11,8 +11,12 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use ferric_runtime::sync::Mutex;
 
 use super::calls::Calls;
+use super::continuity::Continuity;
+use super::doubts::{Doubts, Ledger};
 use super::lanes::{self, Lane, Lanes};
-use super::listeners::{disconnect_for_group, disconnect_listeners, review_shard_channels};
+use super::listeners::{disconnect_listeners, listeners_of, report_gap, review_shard_channels};
+use super::round::MAX_ROUND_BYTES;
+use super::served::ServedLinks;
 use super::slot::Slot;
 use super::targets::{Demand, Targets};
 use crate::node::catalog::pushed::install_from_leader;
@@ -25,6 +29,7 @@ use crate::state::tracking::Sending;
 
 /// How many of the latest drained leaderships are remembered.
 const MAX_DRAINED: usize = 64;
+const ROUNDS_PER_INPUT_SHARE: u64 = 128;
 
 /// A link that this node has opened.
 pub struct Link {
@@ -33,10 +38,13 @@ pub struct Link {
     pub lanes: Lanes,
     /// The leadership ID that the peer has announced last.
     leadership: AtomicU64,
+    /// Set once the peer has led, unless its release writes no receipts.
+    pub ledger: ArcSwapOption<Ledger>,
     /// The peer's name.
     pub(super) name: String,
     is_own: bool,
     leads: AtomicBool,
+    has_followed: AtomicBool,
     /// The peer has been silent for a while.
     pub is_suspect: AtomicBool,
     /// The peer has been sent a map of groups.
@@ -53,6 +61,11 @@ impl Link {
     /// Whether the peer leads a group.
     pub(super) fn leads(&self) -> bool {
         self.leads.load(Ordering::Relaxed)
+    }
+
+    /// Whether the link was there before the peer began to lead.
+    pub(super) fn has_followed(&self) -> bool {
+        self.has_followed.load(Ordering::Relaxed)
     }
 
     pub(super) fn is_suspect(&self) -> bool {
@@ -95,6 +108,7 @@ pub struct Router {
     pub(super) foreign: ArcSwap<Targets>,
     pub(super) own_link: ArcSwapOption<Link>,
     pub(crate) calls: Calls,
+    pub served: ServedLinks,
     pub(super) state: Mutex<State>,
 }
 
@@ -108,12 +122,14 @@ pub(super) struct State {
     leaderless_since: Option<u64>,
     /// Since when Raft knows a leader that no link confirms.
     elected_since: Option<u64>,
-    is_down: bool,
+    pub(super) is_down: bool,
     /// This node has known a leader since it started.
     had_leader: bool,
     /// One per waiting client; emptied at every review.
     pub(super) held: Vec<Arc<Slot>>,
-    drained: VecDeque<u64>,
+    pub(super) drained: VecDeque<u64>,
+    continuity: Continuity,
+    pub(super) doubts: Doubts,
 }
 
 pub(super) struct Peer {
@@ -166,9 +182,11 @@ impl Router {
             lanes: Lanes::new(Arc::clone(&outbox)),
             outbox,
             leadership,
+            ledger: ArcSwapOption::empty(),
             name,
             is_own,
             leads,
+            has_followed: AtomicBool::new(false),
             is_suspect,
             has_map: AtomicBool::new(false),
             libraries,
@@ -202,6 +220,7 @@ impl Router {
         let Some(at) = state.position(link) else { return false };
         let is_same = link.leadership.swap(leadership, Ordering::Relaxed) == leadership;
         link.leads.store(leads, Ordering::Relaxed);
+        link.has_followed.fetch_or(!leads, Ordering::Relaxed);
         if is_same && (state.peers[at].leads, state.peers[at].cluster) == (leads, cluster) {
             return false;
         }
@@ -248,18 +267,23 @@ impl Router {
     /// The rounds in flight that may write: each one's client, slot and number.
     pub(crate) fn writing_rounds(&self) -> Vec<(u64, Arc<Slot>, u64)> {
         let mut rounds = Vec::new();
+        let mut add = |client: u64, slot: &Arc<Slot>| {
+            rounds.extend(slot.writing_round().map(|number| (client, Arc::clone(slot), number)));
+        };
         for lane in self.links().iter().flat_map(|link| link.lanes.iter()) {
-            for (client, slot) in lane.streams.lock().iter() {
-                rounds
-                    .extend(slot.writing_round().map(|number| (*client, Arc::clone(slot), number)));
-            }
+            lane.streams.lock().iter().for_each(|(client, slot)| add(*client, slot));
         }
+        self.state.lock().doubts.iter().for_each(|((client, _), doubt)| add(*client, &doubt.slot));
         rounds
     }
 
     /// CLIENT UNBLOCK for a client that waits on another node.
     pub fn unblock(&self, client: u64, with_error: bool) -> bool {
-        self.links().iter().any(|link| link.unblock(client, with_error))
+        self.links().iter().any(|link| link.unblock(client, with_error)) || {
+            let state = self.state.lock();
+            let mut doubts = state.doubts.range((client, 0)..=(client, u64::MAX));
+            doubts.any(|(_, doubt)| doubt.slot.note_unblock(with_error))
+        }
     }
 
     /// How many clients wait for a key on another node.
@@ -291,6 +315,13 @@ impl Server {
         if self.node.router.timeout_ms() != 0 {
             lanes::flush();
         }
+    }
+
+    /// How much of a pipeline to gather while its previous round is in flight. Each round waits for
+    /// a commit, so they are as long as the memory for requests affords.
+    pub fn round_bytes(&self) -> usize {
+        let affordable = self.engine().account().input_share() / ROUNDS_PER_INPUT_SHARE;
+        (affordable as usize).clamp(MAX_ROUND_BYTES / 8, MAX_ROUND_BYTES)
     }
 
     pub(crate) fn route(&self) -> Route {
@@ -338,11 +369,16 @@ impl Server {
         let address = |link: &Option<Arc<Link>>| link.as_ref().map(Arc::as_ptr);
         let has_changed = std::mem::replace(&mut state.leadership, leadership) != leadership
             || address(&router.target.load()) != address(&link);
-        let (has_other_targets, hearing) = self.review_targets(&mut state, now_ms);
+        let (has_other_targets, mut hearing) = self.review_targets(&mut state, now_ms);
+        let State { continuity, drained, .. } = &mut *state;
+        hearing.has_own_gap =
+            leadership.is_some_and(|it| continuity.has_gap(it, link.as_ref(), drained, now_ms));
         if has_other_targets || has_changed {
             // Invalidations may have been lost with the link or the leader.
             self.tracking().invalidate_all_here(Sending::now(self.config()));
         }
+        // Before the new leader is used, so that a client which subscribes through it stays.
+        let listeners = listeners_of(self, hearing);
         if has_changed {
             router.target.store(link);
         }
@@ -354,20 +390,21 @@ impl Server {
             state.note_leaderless(self.gate().leader().is_some(), router.timeout_ms(), now_ms)
         };
         let held = std::mem::take(&mut state.held);
+        let hopeless = self.review_doubts(&mut state, now_ms);
         drop(state);
+        hopeless.iter().for_each(|(number, slot)| slot.resolve(*number, None));
+        router.served.release_log(now_ms);
         if has_changed {
             self.node.mesh.wake_inbound();
         }
         if !serves {
             self.node.blocked.wake_all();
         }
+        report_gap(self, &listeners, hearing);
         if is_cut_off {
             log::warn!("no leader can be reached: commands fail, and subscribers are disconnected");
-            disconnect_listeners(self);
+            disconnect_listeners(self, false);
             disconnect_discovery_clients(self);
-        }
-        if hearing.is_lost || hearing.has_resumed {
-            disconnect_for_group(self, hearing);
         }
         if has_other_targets {
             review_shard_channels(self);

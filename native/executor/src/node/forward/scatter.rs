@@ -26,7 +26,7 @@ use super::streams::Stream;
 use crate::base::clock::steady_ms;
 use crate::node::server::Server;
 use crate::node::session::Session;
-use crate::state::forward::wire::{Message, Stage};
+use crate::state::forward::wire::Stage;
 use pieces::{Part, Piece, Sent};
 
 pub(super) struct Scatter {
@@ -149,18 +149,18 @@ impl Scatter {
                 round.commands.get(piece.command).is_some_and(|(entry, _)| has_effects(entry))
             };
             match stage {
-                None | Some(Stage::Partial) => self.legs.push(leg),
+                None | Some(Stage::Partial | Stage::Confirming) => self.legs.push(leg),
                 // WAIT. The connection is then watched for its end.
                 Some(Stage::Blocked) => {
                     session.forward.round.blocked = Some(Vec::new());
                     self.legs.push(leg);
                 }
                 Some(Stage::Paused) => self.legs.push(Leg { is_paused: true, ..leg }),
-                Some(Stage::Closed) => return Err(Stage::Closed),
+                Some(Stage::Closed | Stage::InDoubt) => return Err(Stage::Closed),
                 Some(Stage::Lost) if leg.pieces.iter().any(may_have_run) => {
                     return Err(Stage::Lost);
                 }
-                Some(Stage::Lost) => self.unsent.extend(leg.pieces),
+                Some(Stage::Lost | Stage::Recovered) => self.unsent.extend(leg.pieces),
                 Some(Stage::Declined) => {
                     self.unsent.extend(leg.pieces);
                     session.forward.parked.push(leg.stream);
@@ -212,13 +212,13 @@ impl Scatter {
 
     /// Makes the session wait for the leg that has the next reply. The others pause when their
     /// windows are full, unless a declined piece can only be sent once they have ended.
-    fn await_next(&mut self, session: &mut Session) {
+    fn await_next(&mut self, server: &Server, session: &mut Session) {
         let first = |leg: &Leg| leg.pieces.front().map_or(0, |piece| piece.command);
         self.legs.sort_by_key(first);
         let resumed = if self.unsent.is_empty() { 1 } else { self.legs.len() };
         for leg in self.legs.iter_mut().take(resumed) {
             if std::mem::take(&mut leg.is_paused) {
-                leg.stream.lane.outbox.send(Message::Resume { stream: session.id() });
+                leg.stream.resume(server);
             }
         }
         session.forward.held = self.legs.first().map(|leg| Arc::clone(&leg.stream.slot));
@@ -238,10 +238,16 @@ impl Scatter {
             if let Err(stage) = received {
                 return Some(stage);
             } else if !self.legs.is_empty() {
-                self.await_next(session);
+                self.await_next(server, session);
                 return None;
             } else if is_answered {
                 return Some(Stage::Done);
+            }
+            // These pieces were admitted long ago, and no fence has waited for them.
+            let _admitted = server.node.router.calls.admit();
+            if session.forward.round.writes_data() && server.node.pause.is_in_effect(steady_ms()) {
+                session.forward.held = Some(server.node.router.hold());
+                return None;
             }
             match self.send(server, session, true) {
                 Sent::All => {}
@@ -259,7 +265,7 @@ impl Scatter {
         match self.send(server, session, wakes) {
             Sent::Nothing(slot) => session.forward.held = Some(slot),
             // Without a leg, the session does not wait, and its next call finds the outcome.
-            Sent::All => self.await_next(session),
+            Sent::All => self.await_next(server, session),
             Sent::Refused => session.close(),
         }
     }

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use ferric_runtime::sync::Mutex;
+use ferric_runtime::sync::{Mutex, MutexGuard};
 
+use super::doubts::Numbered;
+use super::round::each_reply;
 use crate::base::job::Waker;
 use crate::state::clients::orphans::Orphan;
 use crate::state::forward::wire::Stage;
@@ -16,6 +18,8 @@ pub struct Update {
     pub replies: Vec<u8>,
     /// Bytes of the round's commands that are unanswered after `replies`.
     pub left: usize,
+    /// How many of the replies are from receipts. `left` does not account for those.
+    pub recovered: usize,
     /// Whether the replies so far end inside a streamed one; `None` if the leader has sent nothing.
     pub is_streaming: Option<bool>,
     pub took_ns: u64,
@@ -38,6 +42,9 @@ struct State {
     /// How many rounds with writes have been sent, and whether the last one has yet to end.
     writing_rounds: u64,
     is_writing: bool,
+    /// Set while that round has receipts, and has not ended.
+    numbered: Option<Numbered>,
+    is_streaming: bool,
     /// The leader has suspended that round.
     is_waiting: bool,
     /// The client has gone during that round, whose keys stay its own until the round ends.
@@ -48,10 +55,14 @@ struct State {
 impl Slot {
     /// Adds to the pending update, and wakes the client.
     pub fn put(&self, stage: Stage, add: impl FnOnce(&mut Update)) {
-        let mut state = self.0.lock();
+        Slot::put_locked(self.0.lock(), stage, add);
+    }
+
+    fn put_locked(mut state: MutexGuard<'_, State>, stage: Stage, add: impl FnOnce(&mut Update)) {
         state.is_waiting = matches!(stage, Stage::Paused | Stage::Blocked);
         if !state.is_waiting && stage != Stage::Partial {
             state.is_writing = false;
+            state.numbered = None;
             state.orphan = None;
         }
         let has_ended =
@@ -60,7 +71,13 @@ impl Slot {
             return;
         }
         state.update.stage = Some(stage);
+        let before = state.update.replies.len();
         add(&mut state.update);
+        let State { update, numbered, is_streaming, .. } = &mut *state;
+        if let Some(round) = numbered {
+            round.sought.received += (update.replies.len() - before) as u64;
+        }
+        *is_streaming = update.is_streaming == Some(true);
         state.is_blocked = stage == Stage::Blocked && !state.update.extra.is_empty();
         let waker = state.waker.take();
         drop(state);
@@ -70,10 +87,39 @@ impl Slot {
     }
 
     /// Call before sending a round that may write.
-    pub(super) fn begin_writing(&self) {
+    pub(super) fn begin_writing(&self, numbered: Option<Numbered>) {
         let mut state = self.0.lock();
+        state.numbered = numbered;
         state.writing_rounds += 1;
         state.is_writing = true;
+    }
+
+    /// That round, if its receipts can complete its replies.
+    pub(super) fn numbered(&self) -> Option<Numbered> {
+        let state = self.0.lock();
+        state.numbered.filter(|_| !state.is_streaming)
+    }
+
+    /// Ends the round with this number, unless it has ended: with the replies from its receipts, or
+    /// with an unknown outcome.
+    pub(super) fn resolve(&self, number: u64, replies: Option<&[u8]>) {
+        let state = self.0.lock();
+        if state.numbered.is_none_or(|round| round.sought.number != number) {
+            return;
+        }
+        let Some(replies) = replies else { return Slot::put_locked(state, Stage::Lost, |_| {}) };
+        Slot::put_locked(state, Stage::Recovered, |update| {
+            if update.replies.is_empty() {
+                update.left = usize::MAX;
+            }
+            update.replies.extend_from_slice(replies);
+            update.recovered = each_reply(replies).count();
+        });
+    }
+
+    /// Notes that a suspended round is about to continue.
+    pub(super) fn end_waiting(&self) {
+        self.0.lock().is_waiting = false;
     }
 
     /// The number of that round, until it has ended.

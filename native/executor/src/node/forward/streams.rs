@@ -1,15 +1,20 @@
 //! A client's streams: its sessions on the leaders, and what it has seen of those leaders.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
+use ferric_commands::table::Flag;
 use ferric_resp::Protocol;
 use ferric_sharding::GroupId;
 
+use super::doubts::Numbered;
 use super::lanes::Lane;
+use super::receipts::{Sought, is_recoverable};
 use super::round::{Forward, Phase, Purpose, Question, time_until};
 use super::router::Link;
 use super::scatter::Scatter;
 use super::slot::Slot;
+use crate::base::clock::steady_ms;
 use crate::node::server::Server;
 use crate::node::session::Session;
 use crate::state::acl::Account;
@@ -32,6 +37,17 @@ pub(super) struct Stream {
     /// The leader expects the next round on any lane.
     may_move: bool,
     mirrored: Option<Mirrored>,
+}
+
+impl Stream {
+    /// Continues a round whose replies the client has taken. CLIENT PAUSE has not waited for it, so
+    /// during a pause its other commands come back to be admitted again.
+    pub(super) fn resume(&self, server: &Server) {
+        self.slot.end_waiting();
+        let recalls =
+            self.slot.writing_round().is_some() && server.node.pause.is_in_effect(steady_ms());
+        self.lane.outbox.send(Message::Resume { stream: self.id, recalls: Added(recalls) });
+    }
 }
 
 impl Drop for Stream {
@@ -233,8 +249,10 @@ impl Session {
         let round = &self.forward.round;
         let chosen = stream.link.lanes.choose(self.forward.event_loop, stream.id);
         stream.may_move = chosen.is_some_and(|lane| !Arc::ptr_eq(lane, &stream.lane));
+        let mut numbered = None;
         if round.is_in_doubt() {
-            stream.slot.begin_writing();
+            numbered = self.number_round(server, &stream.link);
+            stream.slot.begin_writing(numbered);
         }
         let is_sent = stream.lane.outbox.push(Message::Run {
             stream: stream.id,
@@ -249,6 +267,8 @@ impl Session {
             is_per_group: Added(self.is_per_group()),
             leaves_lane: Added(stream.may_move),
             tracks_scripts: Added(self.forward.tracks_scripts),
+            number: Added(numbered.map_or(0, |it| it.sought.number)),
+            leadership: Added(numbered.map_or(0, |it| it.ledger.leadership)),
         });
         if !is_sent {
             stream.slot.put(Stage::Declined, |update| update.extra = commands.to_vec());
@@ -257,6 +277,24 @@ impl Session {
         } else {
             stream.lane.flush_later();
         }
+    }
+
+    /// Gives the round a number, if receipts can tell its outcome. With `async` they cannot,
+    /// because a failure may also have lost the writes before it.
+    fn number_round(&self, server: &Server, link: &Link) -> Option<Numbered> {
+        let Forward { round, last_number, .. } = &self.forward;
+        if server.config().is_async_in(self.db()) || self.is_replaying() {
+            return None;
+        }
+        let mut publishes = false;
+        for (entry, _) in &round.commands {
+            is_recoverable(entry).then_some(())?;
+            publishes |= entry.has(Flag::Pubsub);
+        }
+        let ledger = **link.ledger.load().as_ref()?;
+        let number = last_number.fetch_add(1, Relaxed) + 1;
+        let sought = Sought { stream: self.id(), number, received: 0 };
+        Some(Numbered { ledger, sought, publishes })
     }
 
     /// Sends the client's identity and settings to the leader, if they have changed.

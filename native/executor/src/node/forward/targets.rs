@@ -4,11 +4,12 @@
 //! cannot reach one. It connects to a group's other nodes only while it looks for the leader, or has
 //! subscribers, of which a new leader must already know.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use ferric_sharding::{Group, GroupId, SlotSet};
 
+use super::continuity::Continuity;
 use super::router::{Link, Route, Router, State};
 use super::slot::Slot;
 use crate::node::catalog::Catalog;
@@ -43,20 +44,29 @@ struct Need {
     asked_ms: Option<u64>,
     missing_since: Option<u64>,
     is_down: bool,
-    /// The last link to the group's leader, and its leadership ID.
-    heard: Option<(Weak<Link>, u64)>,
+    continuity: Continuity,
 }
 
-/// How the messages of other groups reach this node, compared with the previous review.
+/// How the messages of the groups reach this node, compared with the previous review.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Hearing {
-    /// This node has given up waiting for a group.
+    /// This node has given up waiting for another group.
     pub(super) is_lost: bool,
-    /// It hears a group again, and may have missed more than a failover explains.
+    /// It hears another group again, and may have missed messages.
     pub(super) has_resumed: bool,
+    /// The same for its own group.
+    pub(super) has_own_gap: bool,
 }
 
 impl Demand {
+    pub(super) fn review_soon(&self) {
+        self.wake.iter().for_each(|wake| wake());
+    }
+
+    pub(super) fn is_down(&self, id: GroupId) -> bool {
+        self.groups.get(&id).is_some_and(|need| need.is_down)
+    }
+
     /// Counts a group as missing since the last message of its leader, whose link has ended.
     pub(super) fn note_silence(&mut self, id: GroupId, silent_since: Option<u64>) {
         let need = self.groups.entry(id).or_default();
@@ -66,18 +76,20 @@ impl Demand {
 
 impl Need {
     /// Notes the link to the group's leader.
-    fn note_link(&mut self, link: Option<&Arc<Link>>, timeout_ms: u64, now_ms: u64) -> Hearing {
+    fn note_link(
+        &mut self,
+        link: Option<&Arc<Link>>,
+        drained: &VecDeque<u64>,
+        timeout_ms: u64,
+        now_ms: u64,
+    ) -> Hearing {
         let was_down = self.is_down;
         self.note(link.is_none(), timeout_ms, now_ms);
         let Some(link) = link else {
-            return Hearing { is_lost: self.is_down && !was_down, has_resumed: false };
+            return Hearing { is_lost: self.is_down && !was_down, ..Hearing::default() };
         };
-        let before = self.heard.replace((Arc::downgrade(link), link.leadership()));
-        // That leader has gone on publishing while there was no link.
-        let is_reconnected = before.is_some_and(|(before, leadership)| {
-            leadership == link.leadership() && before.as_ptr() != Arc::as_ptr(link)
-        });
-        Hearing { is_lost: false, has_resumed: was_down || is_reconnected }
+        let has_gap = self.continuity.has_gap(link.leadership(), Some(link), drained, now_ms);
+        Hearing { has_resumed: was_down || has_gap, ..Hearing::default() }
     }
 
     fn is_recent(&mut self, now_ms: u64) -> bool {
@@ -120,7 +132,7 @@ impl Router {
 
     /// Whether this node has given up waiting for a group's leader.
     pub(crate) fn is_down(&self, id: GroupId) -> bool {
-        self.state.lock().demand.groups.get(&id).is_some_and(|need| need.is_down)
+        self.state.lock().demand.is_down(id)
     }
 
     /// Whether this node's group has had no leader since the node started, or for a long time.
@@ -211,7 +223,7 @@ impl Server {
         if routes.map.groups().is_empty() {
             return (false, Hearing::default());
         }
-        let (State { peers, demand, .. }, timeout_ms) = (state, router.timeout_ms());
+        let (State { peers, demand, drained, .. }, timeout_ms) = (state, router.timeout_ms());
         let (listens, mut hearing) = (self.node.mesh.has_own_interests(), Hearing::default());
         let (mut targets, mut wanted) = (Targets::new(), Vec::new());
         let foreign = routes.map.groups().iter().enumerate();
@@ -222,7 +234,8 @@ impl Server {
                 peers.iter().any(|it| it.link.name == name && it.link.lanes.has_streams())
             };
             let need = demand.groups.entry(group.id()).or_default();
-            let Hearing { is_lost, has_resumed } = need.note_link(link, timeout_ms, now_ms);
+            let Hearing { is_lost, has_resumed, .. } =
+                need.note_link(link, drained, timeout_ms, now_ms);
             hearing.is_lost |= is_lost;
             hearing.has_resumed |= has_resumed;
             let is_searching = link.is_none_or(|link| link.is_suspect());
@@ -240,7 +253,7 @@ impl Server {
         let is_missing = unknown.is_recent(now_ms);
         unknown.note(is_missing, timeout_ms, now_ms);
         if std::mem::replace(&mut demand.peers, wanted) != demand.peers {
-            demand.wake.iter().for_each(|wake| wake());
+            demand.review_soon();
         }
         let identity = |(id, link): &(GroupId, Arc<Link>)| (*id, Arc::as_ptr(link));
         let before = router.foreign.load_full();

@@ -74,6 +74,7 @@ impl Session {
             protocol: self.protocol,
             seed: self.seeds().current(),
             silent,
+            label: self.forward.receipts.as_ref().map(|it| it.label),
             before: self.resumed(),
             since_us: self.running.since_us,
         };

@@ -1,6 +1,8 @@
 //! The leader's end of a link: it runs each stream's rounds through the ordinary executor.
 
+mod inquiries;
 mod parts;
+mod settled;
 mod streams;
 mod trunk;
 
@@ -17,6 +19,7 @@ use super::order::Order;
 use super::{Endpoint, SUSPECT_MS, heartbeat_interval_ms, send_map};
 use crate::base::progress::Exclusive;
 use crate::node::catalog::libraries::announced_libraries;
+use crate::node::forward::served::LastWrites;
 use crate::node::groups::receive_map;
 use crate::node::opening::Current;
 use crate::node::server::Server;
@@ -26,7 +29,9 @@ use crate::state::forward::outbox::Outbox;
 use crate::state::forward::wire::{Added, Frames, Message, Role};
 use crate::state::forward::{LinkError, Wake};
 use crate::state::scripts::Script;
+use inquiries::{Inquiry, Outcomes};
 use parts::LargeReplies;
+use settled::Settled;
 use streams::{Stream, WorkerResult};
 pub use trunk::{Greeting, Trunk};
 
@@ -43,6 +48,7 @@ enum Event {
     /// Whether a majority has confirmed that this node leads.
     Confirmed(u64, bool),
     Synced,
+    Searched(Outcomes),
 }
 
 #[derive(Clone)]
@@ -71,6 +77,10 @@ pub struct Inbound {
     spawn: Spawn,
     streams: HashMap<u64, Stream>,
     large_replies: LargeReplies,
+    settled: Settled,
+    inquiries: Vec<Inquiry>,
+    /// Streams that are gone, of which the peer is told once their writes are committed.
+    closing: Vec<(u64, LastWrites)>,
     /// Runnable streams, which continue in turn.
     ready: VecDeque<u64>,
     /// Streams whose replies wait until the log is committed up to here.
@@ -108,7 +118,7 @@ impl Inbound {
     /// Accepts a link from the node with this name. The result is its trunk.
     pub fn new(server: &Arc<Server>, name: &str, wake: Wake, spawn: Spawn, now_ms: u64) -> Inbound {
         let outbox = Outbox::new(Arc::clone(&wake));
-        let trunk = Trunk::new(server.node.mesh.add_inbound(name, &outbox), &outbox);
+        let trunk = Trunk::new(server, server.node.mesh.add_inbound(name, &outbox), &outbox);
         let mut inbound = Inbound::on(server, trunk, outbox, wake, spawn, now_ms);
         inbound.scripts = server.node.scripts.all();
         inbound
@@ -157,6 +167,9 @@ impl Inbound {
             spawn,
             streams: HashMap::default(),
             large_replies: LargeReplies::default(),
+            settled: Settled::default(),
+            inquiries: Vec::new(),
+            closing: Vec::new(),
             ready: VecDeque::new(),
             held: Vec::new(),
             awaited: 0,
@@ -187,8 +200,14 @@ impl Inbound {
             return Err(LinkError::Ended);
         }
         if self.server.is_replaced() {
+            // The peer must not miss that this opening was drained.
+            self.announce();
+            self.stop_running_ahead();
             self.release_replies();
             self.fail_held();
+            self.settled.hold = None;
+            // The peer asks again when this node announces its next leadership.
+            self.inquiries.clear();
             (self.server, self.awaited) = (self.current.get().ok_or(LinkError::Ended)?, 0);
         }
         Ok(())
@@ -207,7 +226,14 @@ impl Inbound {
 
     fn handle(&mut self, message: Message<'_>) -> Result<(), LinkError> {
         match message {
-            Message::Heartbeat { takes_parts, link: Added(link), takes_lanes, replies } => {
+            Message::Heartbeat {
+                takes_parts,
+                link: Added(link),
+                takes_lanes,
+                replies,
+                settled,
+            } => {
+                self.release_receipts(settled.0);
                 self.takes_lanes = takes_lanes.0;
                 self.handled_replies = replies.0;
                 self.large_replies.is_enabled = takes_parts.0;
@@ -235,7 +261,8 @@ impl Inbound {
             Message::Join { .. } | Message::AwaitFence { .. } => {}
             Message::Open { .. } => self.open(message)?,
             Message::Run { .. } => self.begin_round(message)?,
-            Message::Resume { stream } => self.resume(stream),
+            Message::Resume { stream, recalls } => self.resume(stream, recalls.0),
+            Message::Inquire { .. } => self.begin_inquiry(message)?,
             Message::Unblock { stream, with_error } => self.unblock(stream, with_error),
             Message::Close { stream } => self.close(stream),
             Message::Map { cluster, encoded } => {
@@ -262,6 +289,7 @@ impl Inbound {
         }
         if self.status.replace((role, leadership, cluster)) != Some((role, leadership, cluster)) {
             let libraries = if role == Role::Leads { announced_libraries(&self.server) } else { 0 };
+            let settled = Added(self.settle_receipts());
             self.outbox.push(Message::Status {
                 role,
                 leadership,
@@ -269,6 +297,8 @@ impl Inbound {
                 takes_marks: Added(true),
                 next_number: Added(self.outbox.next_number()),
                 libraries: Added(libraries),
+                token: Added(self.trunk.token()),
+                settled,
             });
         }
     }
@@ -361,7 +391,8 @@ impl Endpoint for Inbound {
                 self.recall_blocked();
             }
             if !self.order.is_trunk() {
-                self.outbox.push(Message::Joined {});
+                let settled = Added(self.settle_receipts());
+                self.outbox.push(Message::Joined { settled });
             }
         }
         if self.order.is_trunk() {
@@ -373,12 +404,14 @@ impl Endpoint for Inbound {
             self.timers.pop_first();
             self.time_out(id);
         }
+        let awaits_writes = self.poll_last_writes();
         for event in self.events.take() {
             match event {
                 Event::Woken(id) => self.wake(id),
                 Event::WorkerResult(id, returned) => self.take_back(id, *returned),
                 Event::Confirmed(id, is_confirmed) => self.end_empty_round(id, is_confirmed),
                 Event::Synced => self.awaited = 0,
+                Event::Searched(outcomes) => self.send_outcomes(outcomes),
             }
         }
         for _ in 0..self.ready.len() {
@@ -387,6 +420,7 @@ impl Endpoint for Inbound {
         }
         self.release_replies();
         let timer = self.timers.first().map_or(u64::MAX, |(at, _)| *at);
+        let timer = if awaits_writes { timer.min(now_ms + 1) } else { timer };
         let next = if self.ready.is_empty() { timer.min(self.heartbeat_ms) } else { now_ms };
         Ok(next.saturating_sub(now_ms))
     }
@@ -430,6 +464,7 @@ impl Drop for Inbound {
     fn drop(&mut self) {
         self.outbox.close();
         self.streams.clear();
+        self.keep_receipts_for_inquiry();
         self.settle(true);
         if self.is_used {
             self.server.stats().threads().remove_lane();

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::notifications::Post;
+use ferric_engine::feed::Boundary;
 use ferric_runtime::random::HashMap;
 use ferric_sharding::Map;
 
@@ -12,6 +13,7 @@ use super::{Endpoint, SUSPECT_MS, heartbeat_interval_ms, send_map};
 use crate::node::buffers::{charge_buffers, charge_client};
 use crate::node::catalog::Catalog;
 use crate::node::catalog::libraries::note_libraries;
+use crate::node::forward::doubts::Ledger;
 use crate::node::forward::lanes::Lane;
 use crate::node::forward::listeners::{disconnect_listeners, receive_in_order};
 use crate::node::forward::router::Link;
@@ -22,7 +24,7 @@ use crate::state::forward::inbox::{Arrival, Delivery};
 use crate::state::forward::marks::{Mark, Origin};
 use crate::state::forward::mesh::{Mesh, SentMarks};
 use crate::state::forward::outbox::Outbox;
-use crate::state::forward::wire::{Added, Frames, Message, Stage};
+use crate::state::forward::wire::{Added, Frames, Message, Role, Stage};
 use crate::state::forward::{LinkError, Wake};
 use crate::state::tracking::{Sending, Written};
 
@@ -57,6 +59,8 @@ pub struct Outbound {
     token: u64,
     requested: u64,
     handled_replies: u64,
+    /// All replies whose receipts precede this place in the peer's log have arrived on this lane.
+    settled: Boundary,
     /// The link's ID in the inbox and in marks, or 0 if the peer is this node.
     id: u64,
     /// Set if the peer takes marks.
@@ -139,6 +143,7 @@ impl Outbound {
             token: 0,
             requested: 0,
             handled_replies: 0,
+            settled: Boundary::default(),
             id,
             sent_marks: None,
             advanced_ms: now_ms,
@@ -205,9 +210,14 @@ impl Outbound {
         message: Message<'_>,
     ) -> Result<(), LinkError> {
         match message {
+            Message::Reply { stream, stage: Stage::InDoubt, .. } => {
+                self.handled_replies += 1;
+                let server = self.server.get().ok_or(LinkError::Ended)?;
+                server.node.router.doubt(&self.lane, Some(stream), self.settled, self.now_ms);
+            }
             Message::Reply {
                 stream,
-                stage,
+                mut stage,
                 left,
                 took_ns,
                 timeout_ms,
@@ -222,6 +232,10 @@ impl Outbound {
                 let Some(slot) = self.lane.streams.lock().get(&stream).cloned() else {
                     return Ok(());
                 };
+                if stage == Stage::Confirming {
+                    stage = Stage::Partial;
+                    self.lane.outbox.send(Message::Resume { stream, recalls: Added(false) });
+                }
                 slot.put(stage, |update| {
                     match parts {
                         Some(parts) if update.replies.is_empty() => update.replies = parts,
@@ -245,7 +259,8 @@ impl Outbound {
                 self.token = token;
                 self.link.lanes.set_spread(self.max_lanes.min(count as usize), width as usize);
             }
-            Message::Joined {} => {
+            Message::Joined { settled: Added(settled) } => {
+                self.settled = self.settled.max(settled);
                 self.is_open = true;
                 self.link.lanes.add(&self.lane);
             }
@@ -270,6 +285,8 @@ impl Outbound {
                 takes_marks: Added(takes_marks),
                 next_number: Added(next_number),
                 libraries: Added(libraries),
+                token: Added(token),
+                settled: Added(settled),
             } => {
                 let is_own_cluster = cluster == 0 || cluster == server.gate().tag();
                 // An unrelated cluster may have taken over the address, with the same cookie.
@@ -283,10 +300,18 @@ impl Outbound {
                 if let Some(count) = next_number.checked_sub(1) {
                     self.advance(server, Arrival::Settled(count));
                 }
+                self.settled = self.settled.max(settled);
+                if token != 0 && role == Role::Leads {
+                    let ledger = Ledger { cluster, from: self.settled, token, leadership };
+                    self.link.ledger.store(Some(Arc::new(ledger)));
+                }
                 note_libraries(server, &self.link, libraries);
                 if server.node.router.note_status(&self.link, role, (leadership, cluster)) {
                     server.review_leader(self.now_ms);
                 }
+            }
+            Message::Outcome { stream, number, is_known, replies } => {
+                server.node.router.resolve(&self.link, stream, number, is_known.then_some(replies));
             }
             Message::Map { cluster, encoded } => {
                 let map = Map::decode(encoded).ok_or(LinkError::Malformed)?;
@@ -346,7 +371,7 @@ impl Outbound {
                     "disconnecting subscribers: the leader publishes faster than it can send"
                 );
                 server.tracking().invalidate_all_here(sending());
-                disconnect_listeners(server);
+                disconnect_listeners(server, true);
             }
             _ => return Err(LinkError::Malformed),
         }
@@ -395,6 +420,7 @@ impl Endpoint for Outbound {
                 link: Added(self.id),
                 takes_lanes: Added(self.max_lanes > 1),
                 replies: Added(self.handled_replies),
+                settled: Added(self.settled),
             });
             let server = self.server.get().ok_or(LinkError::Ended)?;
             let silence = now_ms.saturating_sub(self.received_ms);
@@ -433,7 +459,10 @@ impl Drop for Outbound {
             server.end_link(&self.link, self.is_silent.then_some(self.received_ms), self.now_ms);
         }
         self.link.outbox.close();
-        self.lane.fail_rounds();
+        match &server {
+            Some(server) => server.node.router.doubt(&self.lane, None, self.settled, self.now_ms),
+            None => self.lane.fail_rounds(),
+        }
         if let Some(server) = server.filter(|_| self.order.is_trunk()) {
             receive_in_order(&server, self.id, Arrival::Closed);
         }

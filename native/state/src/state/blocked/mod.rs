@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use ferric_commands::BlockRequest;
 use ferric_commands::context::TimeoutReply;
 use ferric_commands::table::{CommandEntry, keys_of};
-use ferric_engine::{Lsn, Promise};
+use ferric_engine::{Label, Lsn, Promise};
 use ferric_resp::Protocol;
 use ferric_runtime::random::HashMap;
 use ferric_runtime::sync::Mutex;
@@ -100,6 +100,8 @@ pub struct Waiter {
     pub timeout_reply: TimeoutReply,
     /// The reply is suppressed (CLIENT REPLY).
     pub silent: bool,
+    /// For its command's write, if another node has asked for a receipt.
+    pub label: Option<Label>,
     keys: Vec<Box<[u8]>>,
     state: Mutex<State>,
 }
@@ -252,6 +254,7 @@ pub struct Waiting {
     pub protocol: Protocol,
     pub seed: u64,
     pub silent: bool,
+    pub label: Option<Label>,
     /// The ticket and deadline of the earlier wait, if the command blocks again.
     pub before: Option<(Ticket, Option<u64>)>,
     /// See [`Ticket::since_us`], if the wait began under another leader; otherwise 0.
@@ -437,7 +440,7 @@ impl Blocked {
         request: BlockRequest<'_>,
     ) -> (Arc<Waiter>, Option<u64>) {
         let steady_ms = steady_ms();
-        let Waiting { client, db, protocol, seed, silent, before, since_us } = waiting;
+        let Waiting { client, db, protocol, seed, silent, label, before, since_us } = waiting;
         let (ticket, deadline_ms) = before.unwrap_or_else(|| {
             let ticket = Ticket { since_us: self.ticket_time(since_us), client: client.id };
             let end = steady_ms.saturating_add(request.timeout_ms);
@@ -456,6 +459,7 @@ impl Blocked {
             of_group: request.of_group,
             timeout_reply: request.timeout_reply,
             silent,
+            label,
             keys: request.keys.iter().map(|&key| key.into()).collect(),
             state: Mutex::new(State {
                 phase: Phase::Waiting,

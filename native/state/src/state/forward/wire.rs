@@ -3,6 +3,8 @@
 //! A frame is a length of five bytes, a tag, and the fields in order. Numbers are LEB128, and byte
 //! strings follow their length. Later fields are ignored, so a version may add some.
 
+use ferric_engine::feed::Boundary;
+
 use super::LinkError;
 use super::mesh::Interest;
 
@@ -46,6 +48,17 @@ impl<'a> Field<'a> for &'a [u8] {
     fn take(input: &mut &'a [u8]) -> Option<&'a [u8]> {
         let len = usize::try_from(u64::take(input)?).ok()?;
         input.split_off(..len)
+    }
+}
+
+impl Field<'_> for Boundary {
+    fn put(self, out: &mut Vec<u8>) {
+        self.frame.put(out);
+        self.address.put(out);
+    }
+
+    fn take(input: &mut &[u8]) -> Option<Boundary> {
+        Some(Boundary { frame: u64::take(input)?, address: u64::take(input)? })
     }
 }
 
@@ -102,15 +115,22 @@ pub enum Stage {
     Declined,
     /// The leader has closed the session. Unanswered commands may have run.
     Closed,
+    /// Only in a numbered round. Like `Partial`, but the round continues when the link has confirmed
+    /// these replies with [`Message::Resume`].
+    Confirming,
+    /// Only in a numbered round. Like `Closed`, because the leader cannot tell what is committed.
+    InDoubt,
     /// Never sent: the link has ended. Unanswered commands may have run.
     Lost,
+    /// Never sent: the session is gone, and its receipts show that no unanswered command has run.
+    Recovered,
 }
 
 choice!(bool: false, true);
 choice!(RemoteWatch: RemoteWatch::None, RemoteWatch::Active, RemoteWatch::Lost);
 choice!(Role: Role::Follows, Role::Leads, Role::Drained);
 choice!(Stage: Stage::Partial, Stage::Paused, Stage::Blocked, Stage::Done, Stage::Declined,
-    Stage::Closed);
+    Stage::Closed, Stage::Confirming, Stage::InDoubt);
 choice!(Interest: Interest::Channel, Interest::Pattern, Interest::Shard, Interest::Monitor,
     Interest::Tracking);
 
@@ -151,8 +171,11 @@ macro_rules! messages {
 messages! {
     /// From the entry node, like all messages with a tag below 32. `link` is the ID by which marks
     /// name this link, or 0 if the entry node takes none. `replies` counts each `Reply` that it has
-    /// handled on this connection.
-    1 Heartbeat { takes_parts: Added, link: Added<u64>, takes_lanes: Added, replies: Added<u64> }
+    /// handled on this connection, and `settled` is the last such field that it has got there.
+    1 Heartbeat {
+        takes_parts: Added, link: Added<u64>, takes_lanes: Added, replies: Added<u64>,
+        settled: Added<Boundary>
+    }
     /// The current number of the entry node's clients with this interest.
     2 Interest { kind: Interest, name: &'a [u8], count: u64 }
     /// Opens a stream, or updates its session.
@@ -165,14 +188,16 @@ messages! {
     /// Begins a round. A transaction comes without its MULTI. With `takes_streams`, a `Reply` may
     /// end inside a reply. A command for a whole group runs only in the group's `epoch`, and
     /// `is_per_group` says that the client means only this group. With `leaves_lane`, the stream's
-    /// next round may come on any lane. `tracks_scripts` asks for `Track`.
+    /// next round may come on any lane. `tracks_scripts` asks for `Track`. A round with a `number`
+    /// gets receipts, and runs only in that `leadership`.
     4 Run {
         stream: u64, is_transaction: bool, is_login: bool, watch: RemoteWatch, timeout_ms: u64,
         since_us: u64, commands: &'a [u8], takes_streams: Added, epoch: Added<u64>,
-        is_per_group: Added, leaves_lane: Added, tracks_scripts: Added
+        is_per_group: Added, leaves_lane: Added, tracks_scripts: Added, number: Added<u64>,
+        leadership: Added<u64>
     }
-    /// The client has taken its replies.
-    5 Resume { stream: u64 }
+    /// The replies so far have arrived. With `recalls`, the rest of the round is to be declined.
+    5 Resume { stream: u64, recalls: Added }
     /// Ends a wait, as CLIENT UNBLOCK does.
     6 Unblock { stream: u64, with_error: bool }
     /// The client is gone.
@@ -190,14 +215,19 @@ messages! {
     12 Fence { number: u64 }
     /// In both directions, on a further lane: what follows is handled after this `Fence`.
     13 AwaitFence { number: u64 }
+    /// Asks what became of numbered rounds of the link with this `token`, whose receipts follow
+    /// `from` in the log. If that link `has_ended`, it must run nothing more.
+    14 Inquire { token: u64, has_ended: bool, from: Boundary, rounds: &'a [u8] }
 
     /// Also serves as the heartbeat. The leadership ID changes each time a node becomes leader.
     /// `cluster` is the tag of the sender's cluster.
     /// `next_number` is that of the next `Publish`, or 0 while earlier ones wait for a commit.
     /// `libraries` is the digest of a leader's function libraries, or 0.
+    /// `token` names this link in receipts, or is 0 if the sender writes none. All replies whose
+    /// receipts precede `settled` in the log have been sent on this connection.
     32 Status {
         role: Role, leadership: u64, cluster: Added<u64>, takes_marks: Added,
-        next_number: Added<u64>, libraries: Added<u64>
+        next_number: Added<u64>, libraries: Added<u64>, token: Added<u64>, settled: Added<Boundary>
     }
     /// `left` is how many bytes of the round's commands are unanswered after these replies.
     /// With `is_streaming`, the last of them is continued by the next `Reply`.
@@ -232,10 +262,12 @@ messages! {
     44 Libraries { digest: u64, texts: &'a [u8] }
     /// For a peer that `takes_lanes`: it may use `count` lanes, and `width` for each event loop.
     45 Lanes { token: u64, count: u64, width: u64 }
-    /// Accepts a further lane, and serves as its heartbeat.
-    46 Joined {}
+    /// Accepts a further lane, and serves as its heartbeat. `settled` is as in `Status`.
+    46 Joined { settled: Added<Boundary> }
     /// A client's script reads an undeclared key. It precedes each later `Invalidate` of that key.
     47 Track { stream: u64, key: &'a [u8] }
+    /// Answers `Inquire` for one round: the replies that the entry node lacks, if that `is_known`.
+    48 Outcome { stream: u64, number: u64, is_known: bool, replies: &'a [u8] }
 }
 
 impl Message<'_> {
@@ -254,6 +286,8 @@ impl Message<'_> {
             is_per_group: Added(false),
             leaves_lane: Added(false),
             tracks_scripts: Added(false),
+            number: Added(0),
+            leadership: Added(0),
         }
     }
 }
@@ -334,12 +368,15 @@ mod tests {
                 takes_marks: Added(true),
                 next_number: Added(1),
                 libraries: Added(0),
+                token: Added(4),
+                settled: Added(Boundary { frame: 2, address: 8192 }),
             },
             Message::Heartbeat {
                 takes_parts: Added(true),
                 link: Added(3),
                 takes_lanes: Added(true),
                 replies: Added(5),
+                settled: Added(Boundary::default()),
             },
             Message::Interest { kind: Interest::Tracking, name: &[7; 200], count: 128 },
         ];
@@ -365,6 +402,7 @@ mod tests {
             link: Added(0),
             takes_lanes: Added(false),
             replies: Added(0),
+            settled: Added(Boundary::default()),
         };
         assert_eq!(Message::decode(&[1]), Some(expected));
     }

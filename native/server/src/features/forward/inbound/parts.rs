@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ferric_engine::account::{Account, Charge, Purpose};
+use ferric_engine::feed::Boundary;
 
 use crate::state::forward::wire::Message;
 
@@ -13,8 +14,8 @@ const PART_BYTES: usize = 128 << 10;
 enum Unsent {
     /// The beginning of a reply, and how much of it has been sent.
     Parts { replies: Vec<u8>, sent: usize, _charge: Charge },
-    /// An encoded message that has to follow those parts.
-    Message(Vec<u8>),
+    /// An encoded message that has to follow those parts, and a place before its receipts.
+    Message(Vec<u8>, Boundary),
 }
 
 /// The streams that are in the middle of a large reply. Each has at most its window and one reply.
@@ -28,6 +29,14 @@ pub(super) struct LargeReplies {
 impl LargeReplies {
     pub(super) fn is_empty(&self) -> bool {
         self.streams.is_empty()
+    }
+
+    /// A place before the receipts of all unsent replies.
+    pub(super) fn unsettled_from(&self) -> Option<Boundary> {
+        let unsent = self.streams.iter().flat_map(|(_, queue)| queue);
+        unsent
+            .filter_map(|it| if let Unsent::Message(_, from) = it { Some(*from) } else { None })
+            .min()
     }
 
     fn queue(&mut self, stream: u64) -> Option<&mut VecDeque<Unsent>> {
@@ -51,11 +60,11 @@ impl LargeReplies {
     }
 
     /// Keeps a message behind its stream's unsent parts. False if there are none.
-    pub(super) fn defer(&mut self, stream: u64, message: Message<'_>) -> bool {
+    pub(super) fn defer(&mut self, stream: u64, message: Message<'_>, from: Boundary) -> bool {
         let Some(queue) = self.queue(stream) else { return false };
         let mut encoded = Vec::new();
         message.encode(&mut encoded);
-        queue.push_back(Unsent::Message(encoded));
+        queue.push_back(Unsent::Message(encoded, from));
         true
     }
 
@@ -70,7 +79,7 @@ impl LargeReplies {
                 queue.pop_front();
             }
         }
-        while let Some(Unsent::Message(encoded)) = queue.front() {
+        while let Some(Unsent::Message(encoded, _)) = queue.front() {
             out.extend_from_slice(encoded);
             queue.pop_front();
         }

@@ -4,13 +4,16 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferric_engine::Missing;
+use ferric_engine::feed::Boundary;
+use ferric_engine::{Lsn, Missing};
 use ferric_resp::{Decoder, Protocol};
 
 use super::{Event, Inbound};
 use crate::base::control::Control;
 use crate::base::progress::{Next, Progress};
+use crate::node::forward::receipts::{Receipts, label_of};
 use crate::node::forward::round::{Wait, deadline_after, encode, time_until};
+use crate::node::forward::served::LastWrites;
 use crate::node::server::Server;
 use crate::node::session::Session;
 use crate::state::blocked::WakeReason;
@@ -23,8 +26,6 @@ use crate::state::transactions::Multi;
 
 /// After this many bytes of replies, a round pauses until its client has taken them.
 const WINDOW_BYTES: usize = 1 << 20;
-/// A round is executed in up to this many calls before it waits for a commit.
-const MAX_CALLS_PER_COMMIT: usize = 8;
 /// Maximum capacity that a reply buffer keeps.
 const KEPT_REPLY_BYTES: usize = 4 << 10;
 
@@ -36,6 +37,8 @@ enum State {
     Running,
     /// Waiting for [`Message::Resume`].
     Paused,
+    /// The same, from the link instead of the client.
+    Confirming,
     /// Waiting for the store, or sleeping.
     Waiting,
     Blocked,
@@ -50,12 +53,16 @@ pub(super) struct Stream {
     /// After this round, the stream continues on any lane.
     leaves_lane: bool,
     replies: Vec<u8>,
+    /// While it runs ahead: the log position that those replies wait for.
+    uncommitted: Lsn,
     /// The next step after the replies have been sent.
     next: Next,
     missing: Missing,
     took: Duration,
     unacknowledged: usize,
     timer: Option<u64>,
+    /// In a numbered round: the receipts of all unsent replies follow this place in the log.
+    receipts_from: Option<Boundary>,
 }
 
 /// The result of a call on a worker.
@@ -69,6 +76,20 @@ pub(super) struct WorkerResult {
 impl Stream {
     pub(super) fn is_idle(&self) -> bool {
         self.state == State::Idle
+    }
+
+    /// A place before the receipts of its unsent replies, given the end of the committed log.
+    pub(super) fn unsettled_from(&mut self, latest: Boundary) -> Boundary {
+        let Some(from) = self.receipts_from.as_mut().filter(|_| self.state != State::Idle) else {
+            return latest;
+        };
+        if let Some(session) = self.session.as_ref().filter(|_| self.state != State::Running)
+            && session.forward.receipts.as_ref().is_some_and(|it| !it.is_incomplete)
+            && session.blocked().is_none_or(|waiter| waiter.while_waiting(|| ()).is_some())
+        {
+            *from = latest;
+        }
+        *from
     }
 }
 
@@ -86,34 +107,10 @@ fn run(
     (bytes, replies): (&[u8], &mut Vec<u8>),
     long: bool,
 ) -> Option<Progress> {
+    let forward = &mut session.forward;
+    forward.is_recalled |=
+        forward.receipts.as_ref().is_some_and(|it| it.leadership != server.leadership());
     catch_unwind(AssertUnwindSafe(|| server.execute(session, bytes, replies, long))).ok()
-}
-
-/// Runs a call, and continues the round while its replies would only wait for their commit.
-fn run_ahead(
-    server: &Server,
-    session: &mut Session,
-    bytes: &[u8],
-    replies: &mut Vec<u8>,
-) -> Option<Progress> {
-    let mut progress = run(server, session, (bytes, replies), false)?;
-    for _ in 1..MAX_CALLS_PER_COMMIT {
-        let continues = progress.next == Next::Again
-            && !server.engine().is_durable(progress.wait)
-            && replies.len() < WINDOW_BYTES / 4
-            && !session.forward.is_declined
-            && server.may_run_ahead(session);
-        if !continues {
-            break;
-        }
-        session.set_runs_ahead(true);
-        let later = run(server, session, (b"", replies), false)?;
-        // These reads cannot be repeated without the writes before them.
-        session.forward.reads = None;
-        let wait = progress.wait.max(later.wait);
-        progress = Progress { wait, took: progress.took + later.took, ..later };
-    }
-    Some(progress)
 }
 
 fn text(bytes: &[u8]) -> String {
@@ -180,11 +177,13 @@ impl Inbound {
                 is_login: false,
                 leaves_lane: false,
                 replies: Vec::new(),
+                uncommitted: 0,
                 next: Next::Read,
                 missing: Missing::default(),
                 took: Duration::ZERO,
                 unacknowledged: 0,
                 timer: None,
+                receipts_from: None,
             }
         });
         let is_idle = stream.is_idle();
@@ -217,6 +216,8 @@ impl Inbound {
             is_per_group,
             leaves_lane,
             tracks_scripts,
+            number: Added(number),
+            leadership: Added(leadership),
         } = message
         else {
             return Err(LinkError::Malformed);
@@ -225,8 +226,10 @@ impl Inbound {
             self.server.stats().threads().add_lane();
         }
         self.adopt(id);
+        let receipts_from = (number != 0).then(|| self.keep_receipts());
         let Some(stream) = self.streams.get_mut(&id) else {
-            self.reply(id, Stage::Closed, &[], None);
+            // CLIENT KILL on the entry node may be waiting for this answer.
+            self.closing.push((id, LastWrites::default()));
             return Ok(());
         };
         let is_idle = stream.is_idle();
@@ -235,6 +238,9 @@ impl Inbound {
             session.unwatch();
         }
         session.forward.watch = watch;
+        stream.receipts_from = receipts_from;
+        session.forward.receipts = (number != 0)
+            .then(|| Box::new(Receipts::new(label_of(self.trunk.token(), id, number), leadership)));
         session.forward.tracks_scripts = tracks_scripts.0;
         if is_transaction {
             session.set_multi(Some(Multi::default()));
@@ -271,15 +277,48 @@ impl Inbound {
         }
     }
 
+    /// Runs one call. The round gets further turns while its replies would only wait for their commit.
     pub(super) fn execute(&mut self, id: u64, bytes: &[u8]) {
-        let Some(Stream { session: Some(session), replies, .. }) = self.streams.get_mut(&id) else {
+        let Some(Stream { session: Some(session), replies, uncommitted, took, .. }) =
+            self.streams.get_mut(&id)
+        else {
             return;
         };
-        let progress = run_ahead(&self.server, session, bytes, replies);
-        if let Some(Progress { exclusive, .. }) = &progress {
-            self.exclusive[usize::from(exclusive.shard)] += exclusive.time;
+        let earlier = std::mem::take(uncommitted);
+        session.set_runs_ahead(earlier != 0);
+        let Some(mut progress) = run(&self.server, session, (bytes, replies), false) else {
+            return self.send_or_hold(id, None);
+        };
+        self.exclusive[usize::from(progress.exclusive.shard)] += progress.exclusive.time;
+        if earlier != 0 {
+            // These reads cannot be repeated without the writes before them.
+            session.forward.reads = None;
+            progress.wait = progress.wait.max(earlier);
         }
-        self.send_or_hold(id, progress);
+        let continues = progress.next == Next::Again
+            && !self.server.engine().is_durable(progress.wait)
+            && replies.len() < WINDOW_BYTES / 4
+            && self.server.leads()
+            && !session.forward.is_recalled
+            && self.server.may_run_ahead(session);
+        if !continues {
+            return self.send_or_hold(id, Some(progress));
+        }
+        *uncommitted = progress.wait;
+        *took += progress.took;
+        self.ready.push_back(id);
+    }
+
+    /// Makes the streams that run ahead of their commit wait for it.
+    pub(super) fn stop_running_ahead(&mut self) {
+        self.ready.retain(|id| {
+            let Some(stream) = self.streams.get_mut(id).filter(|it| it.uncommitted != 0) else {
+                return true;
+            };
+            stream.next = Next::Again;
+            self.held.push((std::mem::take(&mut stream.uncommitted), *id));
+            false
+        });
     }
 
     /// Sends the replies of a call, now or when the log is committed.
@@ -308,9 +347,18 @@ impl Inbound {
         if self.server.retry_reads(session) {
             self.ready.push_back(id);
         } else {
-            self.close(id);
-            self.reply(id, Stage::Closed, &[], None);
+            self.end_in_doubt(id);
         }
+    }
+
+    /// Ends a stream of which this node cannot tell whether its writes are committed.
+    fn end_in_doubt(&mut self, id: u64) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        stream.replies.clear();
+        let stage = if stream.receipts_from.is_some() { Stage::InDoubt } else { Stage::Closed };
+        self.reply(id, stage, &[], None);
+        self.close(id);
+        self.keep_receipts_for_inquiry();
     }
 
     /// Sends a stream's replies, and ends or continues its round.
@@ -318,6 +366,11 @@ impl Inbound {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let Some(session) = &mut stream.session else { return };
         let leaves_lane = stream.leaves_lane;
+        let receipts = session.forward.receipts.as_ref();
+        let wants_confirmation = receipts.is_some_and(|it| it.wants_confirmation);
+        if receipts.is_some_and(|it| it.is_in_doubt) {
+            return self.end_in_doubt(id);
+        }
         if std::mem::take(&mut session.forward.is_declined) {
             let (rest, running) = (session.input.decoder.pending().to_vec(), &session.running);
             let wait = Wait { deadline_ms: running.deadline_ms, since_us: running.since_us };
@@ -349,7 +402,7 @@ impl Inbound {
                 self.reply(id, Stage::Closed, &[], None);
                 self.close(id);
             }
-            _ if stream.replies.is_empty() => self.wait(id),
+            _ if stream.replies.is_empty() && !wants_confirmation => self.wait(id),
             _ if stream.unacknowledged + stream.replies.len() >= WINDOW_BYTES => {
                 stream.state = State::Paused;
                 // The entry node may never see that a streamed reply has begun, because its client
@@ -359,6 +412,11 @@ impl Inbound {
                 self.timers.extend(stream.timer.map(|at| (at, id)));
                 self.reply(id, Stage::Paused, &[], None);
             }
+            _ if wants_confirmation => {
+                stream.state = State::Confirming;
+                stream.unacknowledged += stream.replies.len();
+                self.reply(id, Stage::Confirming, &[], None);
+            }
             _ => {
                 stream.unacknowledged += stream.replies.len();
                 self.reply(id, Stage::Partial, &[], None);
@@ -367,10 +425,18 @@ impl Inbound {
         }
     }
 
-    fn reply(&mut self, id: u64, stage: Stage, extra: &[u8], wait: Option<Wait>) {
+    pub(super) fn reply(&mut self, id: u64, stage: Stage, extra: &[u8], wait: Option<Wait>) {
         let (mut replies, mut left, mut took) = (&mut Vec::new(), 0, Duration::ZERO);
         let mut is_streaming = Added(false);
+        let mut receipts_from = self.settled.latest;
         if let Some(stream) = self.streams.get_mut(&id) {
+            receipts_from = stream.receipts_from.unwrap_or(receipts_from);
+            if stage != Stage::Done
+                && let Some(session) = &mut stream.session
+                && let Some(receipts) = &mut session.forward.receipts
+            {
+                receipts.note_sent(&stream.replies);
+            }
             is_streaming = Added(stream.client.is_streaming());
             left = stream.session.as_ref().map_or(0, |it| it.input.decoder.buffered() as u64);
             (replies, took) = (&mut stream.replies, std::mem::take(&mut stream.took));
@@ -392,7 +458,7 @@ impl Inbound {
         self.outbox.release(self.server.commit());
         self.has_replied = true;
         self.sent_replies += 1;
-        if !self.large_replies.defer(id, message) {
+        if !self.large_replies.defer(id, message, receipts_from) {
             self.outbox.push(message);
         }
         replies.clear();
@@ -465,12 +531,19 @@ impl Inbound {
         }
     }
 
-    pub(super) fn resume(&mut self, id: u64) {
-        if let Some(stream) = self.streams.get_mut(&id).filter(|it| it.state == State::Paused) {
-            stream.unacknowledged = 0;
-            stream.timer.take().map(|at| self.timers.remove(&(at, id)));
-            self.wait(id);
+    pub(super) fn resume(&mut self, id: u64, recalls: bool) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        match stream.state {
+            State::Paused => stream.unacknowledged = 0,
+            State::Confirming => {}
+            _ => return,
         }
+        if let Some(Session { forward, .. }) = &mut stream.session {
+            forward.is_recalled |= recalls;
+            forward.receipts.iter_mut().for_each(|receipts| receipts.note_confirmed());
+        }
+        stream.timer.take().map(|at| self.timers.remove(&(at, id)));
+        self.wait(id);
     }
 
     pub(super) fn unblock(&mut self, id: u64, with_error: bool) {

@@ -8,6 +8,8 @@ use ferric_runtime::random::{HashMap, random_u64};
 use ferric_runtime::sync::Mutex;
 
 use super::streams::Stream;
+use crate::node::forward::served::ServedLink;
+use crate::node::server::Server;
 use crate::state::forward::LinkError;
 use crate::state::forward::outbox::Outbox;
 use crate::state::forward::wire::{Message, first_message};
@@ -17,7 +19,7 @@ pub struct Trunk {
     /// The link's number in the mesh.
     pub(super) number: u64,
     pub(super) outbox: Arc<Outbox>,
-    token: u64,
+    served: Arc<ServedLink>,
     count: AtomicUsize,
     width: AtomicUsize,
     /// The clients that have left one lane, and have not sent a round on the next.
@@ -27,11 +29,11 @@ pub struct Trunk {
 }
 
 impl Trunk {
-    pub(super) fn new(number: u64, outbox: &Arc<Outbox>) -> Arc<Trunk> {
+    pub(super) fn new(server: &Server, number: u64, outbox: &Arc<Outbox>) -> Arc<Trunk> {
         Arc::new(Trunk {
             number,
             outbox: Arc::clone(outbox),
-            token: random_u64(),
+            served: server.node.router.served.add(random_u64().max(1), outbox),
             count: AtomicUsize::new(1),
             width: AtomicUsize::new(1),
             moving: Mutex::default(),
@@ -39,9 +41,9 @@ impl Trunk {
         })
     }
 
-    /// Identifies the link in [`Greeting::Lane`].
+    /// Identifies the link in [`Greeting::Lane`], and in receipts.
     pub fn token(&self) -> u64 {
-        self.token
+        self.served.token
     }
 
     /// Lets the peer use `count` lanes, and `width` of them for each of its event loops.
@@ -54,7 +56,7 @@ impl Trunk {
     pub(super) fn offer(&self) -> Message<'static> {
         let count = self.count.load(Relaxed) as u64;
         let width = self.width.load(Relaxed) as u64;
-        Message::Lanes { token: self.token, count, width }
+        Message::Lanes { token: self.token(), count, width }
     }
 }
 

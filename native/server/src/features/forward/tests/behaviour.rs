@@ -7,21 +7,20 @@ use ferric_engine::Durability;
 
 use super::client::Client;
 use super::world::{TIMEOUT_MS, World};
-use crate::base::errors::OwnError;
 use crate::state::clients::Transport;
 use crate::state::tracking::{Sending, Written};
 
 const DOWN: &str = "CLUSTERDOWN This node cannot reach a leader";
 
 /// A world, with a client on each of these nodes.
-fn start<const N: usize>(nodes: [usize; N]) -> (World, [Client; N]) {
+pub(super) fn start<const N: usize>(nodes: [usize; N]) -> (World, [Client; N]) {
     let world = World::new();
     let clients = nodes.map(|node| Client::socket(&world, node));
     (world, clients)
 }
 
 /// The leader runs and commits what node 1 has sent, and the link breaks before the reply.
-fn lose_reply(world: &mut World) {
+pub(super) fn lose_reply(world: &mut World) {
     world.pipe(1, 0).poll(0, 0);
     world.pipe(1, 0).deliver(1, usize::MAX, 0);
     world.commit();
@@ -29,7 +28,7 @@ fn lose_reply(world: &mut World) {
     world.connect();
 }
 
-fn cut_off(world: &mut World, node: usize) {
+pub(super) fn cut_off(world: &mut World, node: usize) {
     for pipe in &mut world.pipes {
         pipe.is_stalled |= pipe.nodes.0 == node || pipe.nodes.1 == node;
     }
@@ -179,8 +178,8 @@ fn a_lost_reply_repeats_a_read_but_never_a_write() {
         client.step(&world);
     }
     lose_reply(&mut world);
-    assert_eq!(writer.receive(&mut world, 1), "(closed)");
-    assert_eq!(embedded.receive(&mut world, 1), OwnError::LeaderChanged.text());
+    assert_eq!(writer.receive(&mut world, 1), "1");
+    assert_eq!(embedded.receive(&mut world, 1), "2");
     assert_eq!(reader.receive(&mut world, 1), "2");
     assert_eq!(embedded.run(&mut world, "GET n"), "2");
 }
@@ -213,7 +212,7 @@ fn subscribers_scripts_and_monitors_follow_the_leader() {
     let digest = client.run(&mut world, "SCRIPT LOAD return(7)");
     assert_eq!(monitor.run(&mut world, "MONITOR"), "OK");
     for leader in [1, 2, 0] {
-        world.change_leader(leader, false);
+        world.change_leader(leader, true);
         let commands = format!("PUBLISH c {leader}; PUBSUB NUMSUB c; EVALSHA {digest} 0");
         assert_eq!(client.run(&mut world, &commands), "3; [c 3]; 7");
         for subscriber in &mut subscribers {
@@ -295,6 +294,20 @@ fn a_pause_or_kill_on_a_follower_waits_for_a_write_that_it_has_forwarded() {
         assert_eq!(admin.receive(&mut world, 1), reply);
         assert_eq!(reader.run(&mut world, "GET k"), "1");
     }
+}
+
+#[test]
+fn a_round_that_waits_for_its_reader_does_not_write_during_a_pause() {
+    let (mut world, [mut writer, mut admin, mut reader]) = start([1, 1, 0]);
+    reader.run(&mut world, "SETRANGE long 50000 x");
+    writer.send(&format!("SET k before{}; SET k after", "; GET long".repeat(60)));
+    writer.step(&world);
+    (0..60).for_each(|_| world.exchange());
+    assert_eq!(admin.run(&mut world, "CLIENT PAUSE 600000 WRITE"), "OK");
+    assert!(writer.receive(&mut world, 62).ends_with("x; (waiting)"));
+    assert_eq!(reader.run(&mut world, "GET k"), "before");
+    admin.run(&mut world, "CLIENT UNPAUSE");
+    assert_eq!(writer.receive(&mut world, 1), "OK");
 }
 
 #[test]

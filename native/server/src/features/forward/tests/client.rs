@@ -20,7 +20,7 @@ use crate::testing::{encode, local_peer};
 const MAX_EXCHANGES: usize = 100;
 
 pub(super) struct Client {
-    node: usize,
+    pub node: usize,
     pub session: Session,
     is_embedded: bool,
     /// Commands not yet passed to the session or, for an embedded client, not yet finished.

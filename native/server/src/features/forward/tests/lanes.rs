@@ -139,7 +139,7 @@ fn a_write_on_a_broken_lane_does_not_run_after_later_ones() {
     first_lane(&mut world).is_stalled = true;
     assert_eq!(client.run(&mut world, "SET k old"), "(waiting)");
     first_lane(&mut world).ends[0].0 = None;
-    assert_eq!(client.receive(&mut world, 1), "(closed)");
+    assert_eq!(client.receive(&mut world, 1), "OK");
     world.exchange();
     world.connect();
     assert_eq!(other.run(&mut world, "SET k new"), "OK");

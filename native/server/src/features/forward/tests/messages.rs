@@ -10,7 +10,7 @@ use super::client::Client;
 use super::world::{TIMEOUT_MS, World};
 
 /// The leader commits nothing until the result is dropped.
-fn stop_commits(world: &World) -> mpsc::Sender<()> {
+pub(super) fn stop_commits(world: &World) -> mpsc::Sender<()> {
     let (stopper, stopped) = mpsc::channel();
     world.disk.on_call(Box::new(move |_, _| _ = recv(&stopped)));
     stopper
@@ -73,10 +73,47 @@ fn the_events_of_a_write_that_is_rolled_back_are_never_sent() {
     world.servers[0].engine().abandon("this node is no longer the leader");
     drop(stopper);
     world.change_leader(2, false);
-    assert_eq!(Client::socket(&world, 2).run(&mut world, "PUBLISH after m"), "2");
     for subscriber in &mut subscribers {
-        assert_eq!(subscriber.receive(&mut world, 1), "[pmessage * after m]");
+        assert_eq!(subscriber.session.client().mailbox().bytes(), 0);
+        assert_eq!(subscriber.receive(&mut world, 1), "(closed)");
     }
+}
+
+#[test]
+fn a_subscriber_is_disconnected_when_its_link_to_the_leader_has_broken() {
+    let mut world = World::new();
+    let [mut local, mut remote] = subscribers(&mut world);
+    world.pipe(1, 0).ends = Default::default();
+    world.connect();
+    assert_eq!(remote.receive(&mut world, 1), "(closed)");
+    assert_eq!(local.receive(&mut world, 1), "(waiting)");
+}
+
+#[test]
+fn a_subscriber_outlasts_a_transfer_only_if_the_old_leader_confirms_it_in_time() {
+    for (delay_ms, expected) in [(500, "(waiting)"), (1500, "(closed)")] {
+        let mut world = World::new();
+        let [_, mut subscriber] = subscribers(&mut world);
+        world.pipe(1, 0).is_stalled = true;
+        world.change_leader(2, true);
+        world.pass(delay_ms);
+        world.pipe(1, 0).is_stalled = false;
+        world.pass(1500);
+        assert_eq!(subscriber.receive(&mut world, 1), expected);
+    }
+}
+
+#[test]
+fn an_embedded_subscriber_is_told_of_a_failover_and_stays_subscribed() {
+    let mut world = World::new();
+    let mut subscriber = Client::new(&world, 1, crate::state::clients::Transport::Embedded);
+    subscriber.run(&mut world, "SUBSCRIBE c");
+    world.change_leader(1, false);
+    assert_eq!(Client::socket(&world, 2).run(&mut world, "PUBLISH c m"), "1");
+    let mut mail = Vec::new();
+    world.servers[1].execute(&mut subscriber.session, b"", &mut mail, false);
+    subscriber.proceed(&crate::base::progress::Next::Read, &mail);
+    assert_eq!(subscriber.receive(&mut world, 2), "[gap]; [message c m]");
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod global_locks;
 mod groups;
 mod lanes;
 mod messages;
+mod receipts;
 mod seeded;
 mod streamed;
 mod world;

@@ -12,11 +12,12 @@ use ferric_runtime::random::HashMap;
 use ferric_test_support::seeds;
 
 use super::client::Client;
-use super::world::{NODES, World};
+use super::world::{Faults, NODES, World, is_refusal};
 use crate::state::clients::Transport;
 
 const STEPS: usize = 2500;
 const CLIENTS: usize = 6;
+const LONG_READ: &str = "EVAL_RO return(string.rep('x',40000)) 0";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
@@ -49,6 +50,7 @@ struct Caller {
     connection: usize,
     /// For each reply that is due, the operation that it ends, if any.
     due: VecDeque<Option<usize>>,
+    may_be_in_doubt: bool,
 }
 
 struct Run {
@@ -58,13 +60,14 @@ struct Run {
     history: Vec<Operation>,
     floor: usize,
     connections: usize,
+    faults: Faults,
 }
 
 impl Run {
-    fn new(seed: u64) -> Run {
+    fn new(seed: u64, faults: Faults) -> Run {
         let (world, random) = (World::new(), Rng::with_seed(seed));
         let (callers, history) = (Vec::new(), Vec::new());
-        let mut run = Run { callers, world, random, history, floor: 0, connections: 0 };
+        let mut run = Run { callers, world, random, history, floor: 0, connections: 0, faults };
         run.callers = (0..CLIENTS).map(|number| run.connect(number)).collect();
         run
     }
@@ -73,7 +76,12 @@ impl Run {
         let transport = if number % 3 == 2 { Transport::Embedded } else { Transport::Tcp };
         let client = Client::new(&self.world, self.random.usize(..NODES), transport);
         self.connections += 1;
-        Caller { client, connection: self.connections, due: VecDeque::new() }
+        Caller {
+            client,
+            connection: self.connections,
+            due: VecDeque::new(),
+            may_be_in_doubt: false,
+        }
     }
 
     /// Client 0 only reads, and client 1 is a worker.
@@ -87,9 +95,11 @@ impl Run {
             (_, 4) => {
                 (Kind::Append, format!("EVAL return(redis.call('RPUSH','log',ARGV[1])) 0 {id}"))
             }
+            // The write has to wait until the long reply has arrived.
+            (_, 5) if id % 8 == 0 => (Kind::Append, format!("{LONG_READ}; RPUSH log {id}")),
             _ => (Kind::Append, format!("RPUSH log {id}")),
         };
-        let Caller { client, connection, due } = &mut self.callers[number];
+        let Caller { client, connection, due, .. } = &mut self.callers[number];
         client.send(&commands);
         due.extend(commands.matches(';').map(|_| None).chain([Some(id)]));
         let (connection, floor) = (*connection, self.floor);
@@ -97,7 +107,10 @@ impl Run {
     }
 
     fn step_client(&mut self, number: usize) {
-        let Caller { client, due, .. } = &mut self.callers[number];
+        let Caller { client, due, may_be_in_doubt, .. } = &mut self.callers[number];
+        // A leader has no receipts for the commands that its own clients run directly.
+        *may_be_in_doubt &= !due.is_empty();
+        *may_be_in_doubt |= self.faults == Faults::Any || self.world.leader == Some(client.node);
         client.step(&self.world);
         while let Some(reply) = client.take() {
             let Some(id) = due.pop_front().expect("a reply only to a command") else { continue };
@@ -105,8 +118,10 @@ impl Run {
             let operation = &mut self.history[id];
             operation.outcome = match reply.trim_matches(['[', ']']).parse() {
                 Ok(value) => Outcome::Done(value, begun),
-                Err(_) if reply.starts_with("CLUSTERDOWN") => Outcome::Refused,
-                Err(_) if reply.starts_with("ERR another node leads") => Outcome::Unknown,
+                Err(_) if is_refusal(&reply) => Outcome::Refused,
+                Err(_) if reply.starts_with("ERR another node leads") && *may_be_in_doubt => {
+                    Outcome::Unknown
+                }
                 Err(_) => panic!("operation {id} got {reply}"),
             };
             if let (Kind::Append | Kind::Length, Outcome::Done(length, _)) =
@@ -116,12 +131,14 @@ impl Run {
             }
         }
         if client.is_closed {
+            assert!(*may_be_in_doubt, "a client of a surviving node was disconnected");
             assert_ne!(number, 0, "a client that only reads was disconnected");
             self.callers[number] = self.connect(number);
         }
     }
 
-    fn step(&mut self, has_faults: bool) {
+    fn step(&mut self) {
+        let has_faults = self.faults != Faults::None;
         let (number, side) = (self.random.usize(..CLIENTS), self.random.usize(..2));
         let (world, random) = (&mut self.world, &mut self.random);
         world.now_ms += 1;
@@ -149,7 +166,7 @@ impl Run {
                 queue.truncate(random.usize(..=2 * queue.len()));
             }
             994..998 => pipe.is_stalled ^= true,
-            998 => world.now_ms += random.u64(..3000),
+            998 if self.faults == Faults::Any => world.now_ms += random.u64(..3000),
             _ => {}
         }
         if self.world.pipes.iter().all(|pipe| pipe.ends[0].0.is_none()) {
@@ -160,6 +177,7 @@ impl Run {
     /// Ends all faults, and waits for every reply.
     fn finish(&mut self) {
         self.world.pipes.iter_mut().for_each(|pipe| pipe.is_stalled = false);
+        self.world.set_only_voter(None);
         if self.world.leader.is_none() {
             self.world.elect(0);
         }
@@ -225,17 +243,24 @@ impl Run {
 }
 
 /// Returns how many operations have succeeded, and how many have not.
-fn simulate(has_faults: bool, count: u64) -> (usize, usize) {
+fn simulate(faults: Faults, count: u64) -> (usize, usize) {
+    let has_faults = faults != Faults::None;
     let mut was_spread = false;
     let counts = seeds(count).fold((0, 0), |(done, failed), seed| {
         println!("seed {seed}");
-        let mut run = Run::new(seed);
+        let mut run = Run::new(seed, faults);
+        if faults == Faults::Brief {
+            run.world.wait_for_ever();
+        }
         for step in 0..STEPS {
             // With the other seeds, each link stays one connection.
             if seed % 4 != 0 {
                 run.world.shuffle(&mut run.callers[step % CLIENTS].client, &mut run.random);
             }
-            run.step(has_faults);
+            if faults == Faults::Brief {
+                run.world.vary_limits(&mut run.random);
+            }
+            run.step();
             was_spread |= run.world.is_spread();
         }
         run.finish();
@@ -251,7 +276,7 @@ fn simulate(has_faults: bool, count: u64) -> (usize, usize) {
 #[test]
 #[ignore = "slow"]
 fn a_write_runs_at_most_once_and_in_order_through_any_fault() {
-    let (done, failed) = simulate(true, 12);
+    let (done, failed) = simulate(Faults::Any, 12);
     // Otherwise the test would be vacuous.
     assert!(done > failed && failed > 0, "{done} operations have succeeded, {failed} have not");
 }
@@ -259,6 +284,13 @@ fn a_write_runs_at_most_once_and_in_order_through_any_fault() {
 #[test]
 #[ignore = "slow"]
 fn planned_transfers_fail_no_command() {
-    let (done, failed) = simulate(false, 4);
+    let (done, failed) = simulate(Faults::None, 4);
     assert!(done > 0 && failed == 0, "{done} operations have succeeded, {failed} have not");
+}
+
+#[test]
+#[ignore = "slow"]
+fn clients_of_surviving_nodes_get_every_reply_through_any_fault() {
+    let (done, failed) = simulate(Faults::Brief, 12);
+    assert!(done > failed, "{done} operations have succeeded, {failed} have not");
 }

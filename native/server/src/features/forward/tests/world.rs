@@ -131,6 +131,20 @@ impl Pipe {
     }
 }
 
+/// What goes wrong in a seeded run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Faults {
+    None,
+    /// Links and leaders fail, but no node gives up waiting.
+    Brief,
+    Any,
+}
+
+/// Whether an error says that its command has not run.
+pub(super) fn is_refusal(reply: &str) -> bool {
+    ["CLUSTERDOWN", "NOREPLICAS", "EXECABORT"].iter().any(|code| reply.contains(code))
+}
+
 pub(super) struct World {
     pub pipes: Vec<Pipe>,
     pub servers: Vec<Arc<Server>>,
@@ -148,6 +162,7 @@ pub(super) struct World {
     group_leases: Vec<Arc<AtomicUsize>>,
     durability: Durability,
     data_dir: String,
+    timeout_ms: u64,
 }
 
 impl World {
@@ -181,12 +196,19 @@ impl World {
             group_leases: Vec::new(),
             durability,
             data_dir,
+            timeout_ms: TIMEOUT_MS,
         };
         (0..NODES).for_each(|_| world.add_node(Arc::clone(&world.lease)));
         world.elect(0);
         world.connect();
         world.exchange();
         world
+    }
+
+    /// Keeps nodes from giving up on a leader or a link.
+    pub(super) fn wait_for_ever(&mut self) {
+        self.timeout_ms = 1 << 50;
+        self.servers.iter().for_each(|server| server.enable_forwarding(self.timeout_ms));
     }
 
     fn add_node(&mut self, lease: Arc<AtomicUsize>) {
@@ -198,11 +220,13 @@ impl World {
             tuning: LOW_LIMITS,
             ..ServerOptions::default()
         };
-        let server = crate::open(self.options(&SimIo::new()), options).expect("it opens");
+        let mut server = crate::open(self.options(&SimIo::new()), options).expect("it opens");
+        // Where a call ends must not depend on the speed of the machine.
+        server.long_slice = std::time::Duration::MAX;
         let gate =
             Lease(node, lease, Arc::clone(&self.has_read_lease), Arc::clone(&self.only_voter));
         server.set_gate(Arc::new(gate));
-        server.enable_forwarding(TIMEOUT_MS);
+        server.enable_forwarding(self.timeout_ms);
         server.engine().close().expect("it closes");
         self.servers.push(server.retire().expect("a placeholder"));
     }
@@ -239,7 +263,7 @@ impl World {
                 |pipe: &Pipe| pipe.nodes == (from, to) && pipe.is_trunk && pipe.ends[0].0.is_some();
             let server = &self.servers[from];
             let is_wanted = match from == to {
-                true => server.groups().has_groups(),
+                true => server.needs_own_link(),
                 false if tag_of(from) == tag_of(to) => true,
                 false => server.group_peers().iter().any(|(name, _)| *name == to.to_string()),
             };
@@ -281,6 +305,13 @@ impl World {
         }
     }
 
+    /// Sometimes makes a leader refuse writes for lack of replicas, or accept them again.
+    pub(super) fn vary_limits(&self, random: &mut Rng) {
+        if random.u8(..100) == 0 {
+            self.set_only_voter(Some(random.usize(..3 * self.servers.len())));
+        }
+    }
+
     /// Whether some node has run commands from more connections than there are nodes.
     pub(super) fn is_spread(&self) -> bool {
         self.servers.iter().any(|it| it.stats().threads().lanes() > self.servers.len() as u64)
@@ -307,7 +338,7 @@ impl World {
     /// Delivers all pending bytes on all links, in both directions.
     pub(super) fn exchange(&mut self) {
         // Links to other groups are opened on demand.
-        if self.servers.len() > NODES {
+        if self.servers.len() > NODES || self.servers.iter().any(|it| it.needs_own_link()) {
             self.review();
             self.connect();
         }

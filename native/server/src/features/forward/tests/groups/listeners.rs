@@ -79,15 +79,20 @@ fn during_an_outage_subscribers_hear_the_other_groups_and_are_disconnected_at_it
 }
 
 #[test]
-fn subscribers_outlast_another_groups_failover_but_not_a_broken_link_to_its_leader() {
+fn subscribers_outlast_another_groups_transfer_but_not_its_failover_or_a_broken_link() {
     let (mut world, [mut subscriber, mut publisher]) = two_groups([3, 2]);
     subscriber.run(&mut world, "SUBSCRIBE b");
     world.pass(200);
-    world.change_leader(1, false);
+    world.change_leader(1, true);
     assert_eq!(publisher.run(&mut world, "PUBLISH b 1"), "1");
     assert_eq!(subscriber.receive(&mut world, 1), "[message b 1]");
     world.pipes.retain(|pipe| pipe.nodes != (3, 1));
     world.pass(200);
+    assert!(is_closed(&world, &mut subscriber));
+    let mut subscriber = Client::socket(&world, 3);
+    subscriber.run(&mut world, "SUBSCRIBE b");
+    world.pass(200);
+    world.change_leader(2, false);
     assert!(is_closed(&world, &mut subscriber));
 }
 

@@ -39,10 +39,13 @@ fn a_message_that_has_overtaken_another_waits_for_it_but_its_publisher_does_not(
 #[test]
 fn messages_do_not_wait_for_a_leader_that_has_been_replaced() {
     let (mut world, []) = two_groups([]);
-    let mut subscriber = overtake(&mut world, 3);
+    let mut earlier = overtake(&mut world, 3);
     world.change_leader(2, false);
     world.pass(TIMEOUT_MS / 2);
-    assert_eq!(subscriber.receive(&mut world, 1), "[pmessage * a 2]");
+    assert_eq!(earlier.receive(&mut world, 1), "(closed)");
+    let mut later = subscriber(&mut world, 3);
+    Client::socket(&world, 1).run(&mut world, "PUBLISH a 3");
+    assert_eq!(later.receive(&mut world, 1), "[pmessage * a 3]");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use fastrand::Rng;
 use ferric_test_support::seeds;
 
 use super::super::client::Client;
-use super::super::world::{NODES, World};
+use super::super::world::{Faults, NODES, World, is_refusal};
 use super::moves::Moving;
 use super::{Splitting, UPPER};
 use crate::state::clients::Transport;
@@ -36,6 +36,7 @@ struct Caller {
     connection: usize,
     /// For each reply that is due, the operation that it ends, if any.
     due: VecDeque<Option<usize>>,
+    may_be_in_doubt: bool,
 }
 
 struct Run {
@@ -48,10 +49,11 @@ struct Run {
     history: Vec<Operation>,
     floors: [usize; KEYS.len()],
     connections: usize,
+    faults: Faults,
 }
 
 impl Run {
-    fn new(seed: u64) -> Run {
+    fn new(seed: u64, faults: Faults) -> Run {
         let (world, random) = (World::new(), Rng::with_seed(seed));
         let (splitting, callers, history) = (Splitting::new(&world, 0, UPPER), vec![], vec![]);
         let (sources, moving, floors) = (SOURCES.into(), None, [0; 3]);
@@ -65,6 +67,7 @@ impl Run {
             history,
             floors,
             connections: 0,
+            faults,
         };
         run.callers = (0..CLIENTS).map(|number| run.connect(number)).collect();
         run
@@ -75,7 +78,12 @@ impl Run {
         let node = self.random.usize(..self.world.servers.len());
         self.connections += 1;
         let client = Client::new(&self.world, node, transport);
-        Caller { client, connection: self.connections, due: VecDeque::new() }
+        Caller {
+            client,
+            connection: self.connections,
+            due: VecDeque::new(),
+            may_be_in_doubt: false,
+        }
     }
 
     fn begin(&mut self, number: usize) {
@@ -88,7 +96,7 @@ impl Run {
             4 => format!("EXISTS x y z; RPUSH {name} {id}"),
             _ => format!("RPUSH {name} {id}"),
         };
-        let Caller { client, connection, due } = &mut self.callers[number];
+        let Caller { client, connection, due, .. } = &mut self.callers[number];
         client.send(&commands);
         due.extend(commands.matches(';').map(|_| None).chain([Some(id)]));
         let (connection, floor) = (*connection, self.floors[key]);
@@ -102,15 +110,18 @@ impl Run {
     }
 
     fn step_client(&mut self, number: usize) {
-        let Caller { client, due, .. } = &mut self.callers[number];
+        let Caller { client, due, may_be_in_doubt, .. } = &mut self.callers[number];
+        // A leader has no receipts for the commands that its own clients run directly.
+        *may_be_in_doubt &= !due.is_empty();
+        *may_be_in_doubt |= self.faults == Faults::Any || self.world.leader == Some(client.node);
         client.step(&self.world);
         while let Some(reply) = client.take() {
             let Some(id) = due.pop_front().expect("a reply only to a command") else { continue };
             let operation = &mut self.history[id];
             operation.outcome = match reply.trim_matches(['[', ']']).parse() {
                 Ok(length) => Some(Ok(length)),
-                Err(_) if reply.starts_with("CLUSTERDOWN") => Some(Err(reply)),
-                Err(_) if reply.starts_with("ERR another node leads") => None,
+                Err(_) if is_refusal(&reply) => Some(Err(reply)),
+                Err(_) if reply.starts_with("ERR another node leads") && *may_be_in_doubt => None,
                 Err(_) => panic!("operation {id} got {reply}"),
             };
             if let Some(Ok(length)) = operation.outcome {
@@ -118,6 +129,7 @@ impl Run {
             }
         }
         if client.is_closed {
+            assert!(*may_be_in_doubt, "a client of a surviving node was disconnected");
             self.callers[number] = self.connect(number);
         }
     }
@@ -151,7 +163,8 @@ impl Run {
         continues
     }
 
-    fn step(&mut self, has_faults: bool) {
+    fn step(&mut self) {
+        let has_faults = self.faults != Faults::None;
         let (number, side) = (self.random.usize(..CLIENTS), self.random.usize(..2));
         let (world, random) = (&mut self.world, &mut self.random);
         world.now_ms += 1;
@@ -190,7 +203,7 @@ impl Run {
                 queue.truncate(random.usize(..=2 * queue.len()));
             }
             994..998 => pipe.is_stalled ^= true,
-            998 => world.now_ms += random.u64(..3000),
+            998 if self.faults == Faults::Any => world.now_ms += random.u64(..3000),
             _ => {}
         }
         if self.world.pipes.iter().all(|pipe| pipe.ends[0].0.is_none()) {
@@ -201,6 +214,7 @@ impl Run {
     /// Ends all faults, splits and moves, and waits for every reply.
     fn finish(&mut self) {
         self.world.pipes.iter_mut().for_each(|pipe| pipe.is_stalled = false);
+        self.world.set_only_voter(None);
         if self.world.leader.is_none() {
             self.world.elect(0);
         }
@@ -241,17 +255,24 @@ impl Run {
 }
 
 /// Returns how many operations have succeeded, and how many have not.
-fn simulate(has_faults: bool, count: u64) -> (usize, usize) {
+fn simulate(faults: Faults, count: u64) -> (usize, usize) {
+    let has_faults = faults != Faults::None;
     let mut was_spread = false;
     let counts = seeds(count).fold((0, 0), |(done, failed), seed| {
         println!("seed {seed}");
-        let mut run = Run::new(seed);
+        let mut run = Run::new(seed, faults);
+        if faults == Faults::Brief {
+            run.world.wait_for_ever();
+        }
         for step in 0..STEPS {
             // With the other seeds, each link stays one connection.
             if seed % 4 != 0 {
                 run.world.shuffle(&mut run.callers[step % CLIENTS].client, &mut run.random);
             }
-            run.step(has_faults);
+            if faults == Faults::Brief {
+                run.world.vary_limits(&mut run.random);
+            }
+            run.step();
             was_spread |= run.world.is_spread();
         }
         run.finish();
@@ -268,7 +289,7 @@ fn simulate(has_faults: bool, count: u64) -> (usize, usize) {
 #[test]
 #[ignore = "slow"]
 fn a_write_runs_at_most_once_and_in_order_through_splits_moves_and_faults() {
-    let (done, failed) = simulate(true, 8);
+    let (done, failed) = simulate(Faults::Any, 8);
     // Otherwise the test would be vacuous.
     assert!(done > failed && failed > 0, "{done} operations have succeeded, {failed} have not");
 }
@@ -276,6 +297,13 @@ fn a_write_runs_at_most_once_and_in_order_through_splits_moves_and_faults() {
 #[test]
 #[ignore = "slow"]
 fn splits_moves_and_planned_transfers_fail_no_command() {
-    let (done, failed) = simulate(false, 4);
+    let (done, failed) = simulate(Faults::None, 4);
     assert!(done > 0 && failed == 0, "{done} operations have succeeded, {failed} have not");
+}
+
+#[test]
+#[ignore = "slow"]
+fn clients_of_surviving_nodes_get_every_reply_through_splits_moves_and_faults() {
+    let (done, failed) = simulate(Faults::Brief, 8);
+    assert!(done > failed, "{done} operations have succeeded, {failed} have not");
 }
