@@ -142,14 +142,21 @@ impl Log {
         if !self.has_room(len) {
             self.frame_holds.without_any(|| self.make_room(tier, len));
         }
+        // Other holders may need the caller's shard, so it joins them instead of waiting for them.
+        let join = |word| (holders(word) > 0 || !has_enders(word)).then(|| word + HOLDER);
         let mut round = 0;
         loop {
-            match self.frame_holds.update(|word| (!has_enders(word)).then(|| word + HOLDER)) {
+            match self.frame_holds.update(join) {
                 Some(word) => return FrameHold { log: self, timeouts: word / TIMEOUT, shard },
                 None => pause(round),
             }
             round += 1;
         }
+    }
+
+    /// Whether a thread waits to end the open frame.
+    pub(crate) fn is_frame_ending(&self) -> bool {
+        has_enders(self.frame_holds.load())
     }
 
     fn spare_bytes(&self) -> u64 {

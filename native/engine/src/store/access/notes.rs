@@ -1,6 +1,7 @@
 //! Lets a caller log [notes](crate::log::notes) with its writes.
 
 use super::Access;
+use crate::base::sync::pause;
 use crate::format::error::WriteError;
 use crate::log::notes::FrameHold;
 use crate::log::{Tier, Write};
@@ -20,6 +21,16 @@ impl Access<'_> {
     /// That write holds its frame open, and so delays all commits, until [`Access::release_frame`].
     pub fn replace_label(&mut self, label: Option<Label>) -> Option<Label> {
         std::mem::replace(&mut self.notes.label, label)
+    }
+
+    /// Waits while the open frame is about to end. Call it between commands, without a hold and
+    /// before setting a label. Otherwise the holds of many threads could overlap for ever.
+    pub fn let_frame_end(&mut self) {
+        let log = &self.core.log;
+        if log.is_frame_ending() {
+            self.keep_locked(false);
+            (0..).take_while(|_| log.is_frame_ending()).for_each(pause);
+        }
     }
 
     /// Whether a write with a label holds its frame open.

@@ -56,7 +56,11 @@ impl Batch<'_> {
         if writes {
             receipts.writer = Writing { start, end: None, is_simple };
         }
-        self.access.replace_label((writes && !self.access.holds_frame()).then_some(receipts.label));
+        let label = (writes && !self.access.holds_frame()).then_some(receipts.label);
+        if label.is_some() {
+            self.access.let_frame_end();
+        }
+        self.access.replace_label(label);
         !receipts.wants_confirmation
     }
 

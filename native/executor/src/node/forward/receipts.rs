@@ -38,7 +38,6 @@ pub(super) fn is_recoverable(entry: &CommandEntry) -> bool {
         || !has_effects(entry)
         || entry.is(Trait::RunsScript)
         || entry.has(Flag::Pubsub)
-        || entry.full_name == "script|load"
         || entry.has(Flag::Write) && !entry.has(Flag::Admin) && entry.full_name != "migrate"
 }
 
