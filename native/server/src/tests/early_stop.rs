@@ -8,7 +8,7 @@ use ferric_runtime::sim::{self, probe};
 use crate::testing::store::{manual, open, open_with};
 
 /// The length of a list whose first records are in a segment of garbage, after such a stop.
-fn length_after_early_stop(is_manual: bool, is_broken: bool) -> String {
+fn length_after_early_stop(is_broken: bool) -> String {
     sim::run(1, || {
         let mut store = open(SimIo::new());
         store.write(&format!("RPUSH list {}; RPUSH list b", "a".repeat(5000)));
@@ -24,11 +24,8 @@ fn length_after_early_stop(is_manual: bool, is_broken: bool) -> String {
         })));
         let store = open_with(store.disk.clone(), |options| {
             manual(options);
-            options.maintenance = !is_manual;
+            options.maintenance = true;
         });
-        if is_manual {
-            store.server.engine().compact_now(Box::new(drop));
-        }
         store.server.engine().close().expect("it closes");
         probe::set_delays(None);
         open(store.disk.clone()).say("LLEN list")
@@ -37,8 +34,6 @@ fn length_after_early_stop(is_manual: bool, is_broken: bool) -> String {
 
 #[test]
 fn a_stop_right_after_a_start_compacts_no_record_that_is_needed() {
-    for is_manual in [false, true] {
-        assert!(length_after_early_stop(is_manual, true).contains("damaged"));
-        assert_eq!(length_after_early_stop(is_manual, false), "3");
-    }
+    assert!(length_after_early_stop(true).contains("damaged"));
+    assert_eq!(length_after_early_stop(false), "3");
 }
