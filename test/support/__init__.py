@@ -129,6 +129,7 @@ def reserve(port):
 class Process:
     """A server on loopback, which ends with this program at the latest. Subclasses set `command`."""
 
+    host = HOST
     env = password = process = None
 
     def __init__(self, directory, port=None):
@@ -143,7 +144,7 @@ class Process:
         return self
 
     def client(self):
-        return Client(self.port, self.password)
+        return Client(self.port, self.password, host=self.host)
 
     def connect(self):
         """Returns a client once the server serves data."""
@@ -183,7 +184,7 @@ class Server(Process):
 
 def form_cluster(servers):
     """Configures the servers as the nodes of one cluster, and returns them."""
-    ports = {f"node{server.port}@{HOST}": free_port() for server in servers}
+    ports = {f"node{server.port}@{server.host}": free_port() for server in servers}
     listed = ",".join(f"{name}:{port}" for name, port in ports.items())
     for server, (name, port) in zip(servers, ports.items()):
         server.configure(node_name=name, cluster_port=port, cluster_nodes=listed)
