@@ -277,14 +277,14 @@ impl Encoder {
 
     /// Most counts and lengths fit into one word with their framing, which saves a call to copy.
     #[inline]
-    fn short_integer(&mut self, mut value: u32) {
-        let mut line = u64::from(u16::from_le_bytes(*b"\r\n"));
-        let mut end = self.buf.len() + 3;
-        while value > 0 {
-            line = line << 8 | u64::from(u32::from(b'0') + value % 10);
-            value /= 10;
-            end += 1;
-        }
+    fn short_integer(&mut self, value: u32) {
+        // Divides two pairs of digits by ten at once. The first digit ends up in the lowest byte.
+        let pairs = (value % 10_000 / 100) | (value % 100) << 16;
+        let tens = ((pairs * 103) >> 10) & 0x000f_000f;
+        let digits = u64::from(value / 10_000) | u64::from(tens | (pairs - 10 * tens) << 8) << 8;
+        let leading_zeros = digits.trailing_zeros() / 8;
+        let line = (digits | u64::from_le_bytes(*b"00000\r\n\0")) >> (8 * leading_zeros);
+        let end = self.buf.len() + 8 - leading_zeros as usize;
         self.buf.extend_from_slice(&(line << 8 | u64::from(b':')).to_le_bytes());
         self.buf.truncate(end);
     }

@@ -153,6 +153,13 @@ fn written(proto: Protocol, write: impl Fn(&mut Encoder)) -> String {
     String::from_utf8(out.take()).expect("text")
 }
 
+#[test]
+fn every_short_integer_has_its_digits() {
+    for value in -2..=100_001 {
+        assert_eq!(written(Protocol::Resp2, |out| out.integer(value)), format!(":{value}\r\n"));
+    }
+}
+
 /// The forms that redis-server 7.0.15 gives (`DEBUG PROTOCOL`, `EVAL` with `redis.setresp(3)`).
 #[test]
 fn each_type_has_its_form() {
