@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use ferric_engine::tools::{CheckReport, CorruptRange, Impact, SalvageReport};
-use ferric_server::sidecars::{NAMES, SETTINGS, USERS, verify as starts};
+use ferric_server::sidecars::{NAMES, SETTINGS, STOPPED, USERS, verify as starts};
 
 fn name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
@@ -50,7 +50,10 @@ pub(crate) fn replace_corrupt(report: &mut SalvageReport, out: &Path) -> std::io
 
 /// Adds a note for each file that belongs to neither the store nor the server.
 pub(crate) fn note_unknown_files(others: &[PathBuf], notes: &mut Vec<String>) {
-    let unknown = others.iter().map(|file| name(file)).filter(|name| !NAMES.contains(&&**name));
+    let unknown = others
+        .iter()
+        .map(|file| name(file))
+        .filter(|name| !NAMES.contains(&&**name) && name != STOPPED);
     notes.extend(unknown.map(|name| format!("{name}: not part of a store")));
 }
 

@@ -15,6 +15,8 @@ pub const STARTUP: &str = "STARTUP";
 pub const GROUP_LIST: &str = "groups.txt";
 /// All of these file names.
 pub const NAMES: &[&str] = &[USERS, SETTINGS, STARTUP, GROUP_LIST];
+/// Left by a clean stop of a server that has replicas. No copy of the store may have it.
+pub const STOPPED: &str = "STOPPED";
 
 /// Checks that a server would start with this text in the file called `name`.
 ///

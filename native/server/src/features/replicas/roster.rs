@@ -21,7 +21,7 @@ use crate::state::replicas::link::End;
 use crate::state::replicas::offsets::{self, Standing};
 
 /// Has the [`birth`] after a clean stop. It is no key, because a cluster's last node cannot write.
-const STOP_FILE: &str = "STOPPED";
+const STOP_FILE: &str = crate::state::sidecars::STOPPED;
 
 /// The standing of the link's address, which is added if it is new, so that an operator's consent
 /// covers it. That also waits for a new leader's [`note_leading`].
