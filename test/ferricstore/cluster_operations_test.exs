@@ -177,6 +177,17 @@ defmodule FerricStore.ClusterOperationsTest do
         do: assert(text.(absent) =~ "this cluster has NO MAJORITY: 1 of 3 voters available")
   end
 
+  test "a running node without a vote makes no majority" do
+    lossy = status("b", can_vote: false, last: 2, problem: "restoring a lost log")
+    text = Report.text(Report.overview(status("a", []), [{:ok, lossy}, {:error, "refused"}]))
+    assert text =~ "NO MAJORITY: 1 of 3"
+    assert text =~ "run `cluster recover` on a"
+
+    assert {:error, reason} = Recovery.report_acceptance(lossy, &flunk/1)
+    assert reason =~ "has no vote: restoring a lost log"
+    assert Recovery.report_acceptance(status("b", []), & &1) == :ok
+  end
+
   test "a leader that cannot be removed keeps its leadership" do
     [up, down] = for silent <- [false, true], do: [replica: %{silent: silent}]
     removal = &Membership.check_leader_removal(status("a", &1), fn peer -> peer.name == "b" end)

@@ -61,6 +61,7 @@ defmodule FerricStore.Cluster.Faults do
 
   defp leadership(%{nodes: nodes, voters: voters}) do
     running = for %{voter: true, foreign: false, role: :follower} = it <- nodes, do: it.status
+    voting = Enum.count(running, &(&1[:can_vote] != false))
     no_leader = &new(:no_leader, "no leader answers", &1)
 
     cond do
@@ -74,7 +75,7 @@ defmodule FerricStore.Cluster.Faults do
       running == [] ->
         no_leader.("start all its nodes; if it had data and that is lost, restore its backup")
 
-      2 * length(running) > voters or Enum.any?(running, & &1.leader) ->
+      2 * voting > voters or length(running) == voters or Enum.any?(running, & &1.leader) ->
         no_leader.("wait for an election; if this lasts, check the network between the nodes")
 
       advice = superseded(nodes) ->

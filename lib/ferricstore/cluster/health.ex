@@ -92,10 +92,12 @@ defmodule FerricStore.Cluster.Health do
   def dependable?(%{status: nil} = row), do: row.voter and row.heard
   def dependable?(row), do: row.voter and row.problem == nil and row.status.disk == :healthy
 
-  @doc "Whether a voter is known to run with its group's data, even if it is not ready."
+  @doc "Whether a voter is known to run and to have its vote, even if it is not ready."
   @spec present?(row()) :: boolean()
   def present?(%{status: nil} = row), do: row.heard or row.problem == "not upgraded"
-  def present?(row), do: row.role in [:leader, :follower] and not row.foreign
+
+  def present?(row),
+    do: row.role in [:leader, :follower] and not row.foreign and row.status[:can_vote] != false
 
   # Each node compares its clock with the leader's, which may itself be the wrong one.
   defp judge_clocks(nodes, leader, voters) do

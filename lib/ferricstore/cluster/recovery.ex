@@ -57,13 +57,29 @@ defmodule FerricStore.Cluster.Recovery do
 
   defp accept(progress) do
     case Native.cluster_run(Cluster.node(), :accept_copy) do
-      :ok ->
-        progress.("this node now counts toward a majority")
-        :ok
-
-      {_refused, reason} ->
-        {:error, reason}
+      :ok -> report_acceptance(await_acceptance(), progress)
+      {_refused, reason} -> {:error, reason}
     end
+  end
+
+  defp await_acceptance do
+    with %{copy: true} <- Cluster.status() do
+      Process.sleep(@interval)
+      await_acceptance()
+    end
+  end
+
+  @doc "Says whether accepting its copy has given the node with this status a vote."
+  @spec report_acceptance(map() | nil, (String.t() -> any())) :: Cluster.outcome()
+  def report_acceptance(%{can_vote: true}, progress) do
+    progress.("this node now counts toward a majority")
+    :ok
+  end
+
+  def report_acceptance(status, _progress) do
+    {:error,
+     "the copy is accepted, but this node has no vote: #{status[:problem]}. Start the missing " <>
+       "voters; if they are lost for good, run `cluster recover`"}
   end
 
   @doc "Whether the node with the status `own` is the one to recover from, among `Report`'s nodes."
