@@ -112,6 +112,8 @@ pub enum Trait {
     Selects,
     /// May take its keys to another database or server.
     LeavesDatabase,
+    /// Writes to another server, which the log does not show.
+    WritesElsewhere,
     /// Watches keys for a transaction.
     Watches,
     /// Subscribes to the channels that its arguments name.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferric_engine::feed::Boundary;
+use ferric_engine::Boundary;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Access, Engine, Meta, Options};
 use ferric_runtime::{sim, thread};

@@ -14,7 +14,6 @@ mod stored;
 
 pub use crate::store::core::ReaderHold;
 pub use logged::{Effect, Logged};
-pub use notes::Boundary;
 pub use past::Past;
 pub use position::Position;
 pub use source::Archived;

@@ -1,20 +1,10 @@
 //! Reads the [notes](crate::log::notes) of the committed log.
 
 use super::{FeedError, Kept, Position};
-use crate::Lsn;
 use crate::engine::Engine;
 use crate::format::record::frame::Term;
 use crate::format::spaces::SpaceTable;
-use crate::log::notes::NOTE;
-
-/// A place between two frames. It is the same on every store that shares the log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Boundary {
-    /// The number of the next frame, from 1.
-    pub frame: u64,
-    /// No record of that frame is below this address.
-    pub address: Lsn,
-}
+use crate::log::notes::{Boundary, NOTE};
 
 impl Engine {
     /// The end of the committed log. Unlike [`Engine::feed_position`], this reads nothing.

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use ferric_engine::feed::Boundary;
+use ferric_engine::Boundary;
 
 use super::lanes::Lane;
 use super::receipts::Sought;

@@ -9,8 +9,7 @@
 //! only until the entry node has confirmed their replies.
 
 use ferric_commands::table::{CommandEntry, Flag, Trait};
-use ferric_engine::feed::{Boundary, FeedError};
-use ferric_engine::{Access, Engine, Label};
+use ferric_engine::{Access, Label};
 use ferric_fields::{Reader, Writer};
 use ferric_runtime::random::HashMap;
 
@@ -38,7 +37,7 @@ pub(super) fn is_recoverable(entry: &CommandEntry) -> bool {
         || !has_effects(entry)
         || entry.is(Trait::RunsScript)
         || entry.has(Flag::Pubsub)
-        || entry.has(Flag::Write) && !entry.has(Flag::Admin) && entry.full_name != "migrate"
+        || entry.has(Flag::Write) && !entry.has(Flag::Admin) && !entry.is(Trait::WritesElsewhere)
 }
 
 /// Logs replies that begin at this offset in their round. False if that is impossible.
@@ -154,24 +153,20 @@ impl Sought {
 }
 
 /// For each round of a link, the replies that its entry node lacks, up to the last command that
-/// has taken effect. `None` where that is unknown. Waits for the disk.
+/// has taken effect. `None` where that is unknown.
 ///
 /// # Errors
-/// The log cannot be read from there on.
-pub fn find(
-    engine: &Engine,
+/// Those of `read_notes`, which visits the log's notes in order.
+pub fn find<E>(
     token: u64,
-    from: Boundary,
     rounds: &[Sought],
-) -> Result<Vec<Option<Vec<u8>>>, FeedError> {
-    if engine.durable().saturating_sub(from.address) > MAX_LOG_BYTES {
-        return Err(FeedError::Missing);
-    }
+    read_notes: impl FnOnce(&mut dyn FnMut(&[u8])) -> Result<(), E>,
+) -> Result<Vec<Option<Vec<u8>>>, E> {
     let labels = rounds.iter().map(|round| label_of(token, round.stream, round.number));
     let places: HashMap<Label, usize> = labels.zip(0..).collect();
     let mut found = vec![(true, Vec::new()); rounds.len()];
     let mut room = MAX_FOUND_BYTES;
-    engine.read_notes(from, &mut |note| {
+    read_notes(&mut |note| {
         let Some((label, receipt)) = note.split_first_chunk::<{ size_of::<Label>() }>() else {
             return;
         };

@@ -2,8 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use ferric_engine::Lsn;
-use ferric_engine::feed::ReaderHold;
+use ferric_engine::{Lsn, ReaderHold};
 use ferric_runtime::sync::Mutex;
 
 use super::calls::Emptied;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::notifications::Post;
-use ferric_engine::feed::Boundary;
+use ferric_engine::Boundary;
 use ferric_runtime::random::HashMap;
 use ferric_sharding::Map;
 

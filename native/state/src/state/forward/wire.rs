@@ -3,7 +3,7 @@
 //! A frame is a length of five bytes, a tag, and the fields in order. Numbers are LEB128, and byte
 //! strings follow their length. Later fields are ignored, so a version may add some.
 
-use ferric_engine::feed::Boundary;
+use ferric_engine::Boundary;
 
 use super::LinkError;
 use super::mesh::Interest;

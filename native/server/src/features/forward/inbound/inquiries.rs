@@ -5,7 +5,8 @@
 
 use std::sync::Arc;
 
-use ferric_engine::feed::Boundary;
+use ferric_engine::Boundary;
+use ferric_engine::feed::FeedError;
 
 use super::{Event, Inbound};
 use crate::base::job::Job;
@@ -54,10 +55,17 @@ impl Inquiry {
     /// Waits for the disk.
     fn search(self, server: &Server) -> Outcomes {
         let Inquiry { token, from, rounds, .. } = self;
-        match receipts::find(server.engine(), token, from, &rounds) {
+        let engine = server.engine();
+        let found = receipts::find(token, &rounds, |visit| {
+            if engine.durable().saturating_sub(from.address) > receipts::MAX_LOG_BYTES {
+                return Err(FeedError::Missing);
+            }
+            engine.read_notes(from, visit)
+        });
+        match found {
             Ok(found) => rounds.into_iter().zip(found).collect(),
             // The next leader is asked.
-            Err(_) if server.engine().failure().is_some() => Vec::new(),
+            Err(_) if engine.failure().is_some() => Vec::new(),
             Err(error) => {
                 log::warn!("cannot tell the outcome of {} clients' writes: {error}", rounds.len());
                 rounds.into_iter().map(|round| (round, None)).collect()

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use ferric_engine::Boundary;
 use ferric_engine::account::{Account, Charge, Purpose};
-use ferric_engine::feed::Boundary;
 
 use crate::state::forward::wire::Message;
 

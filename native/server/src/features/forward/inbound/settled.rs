@@ -1,7 +1,7 @@
 //! Tracks how far back in the log a lane's entry node may have to look for
 //! [receipts](crate::node::forward::receipts), and keeps compaction from there.
 
-use ferric_engine::feed::{Boundary, ReaderHold};
+use ferric_engine::{Boundary, ReaderHold};
 
 use super::Inbound;
 use crate::node::forward::receipts::MAX_LOG_BYTES;

@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferric_engine::feed::Boundary;
+use ferric_engine::Boundary;
 use ferric_engine::{Lsn, Missing};
 use ferric_resp::{Decoder, Protocol};
 

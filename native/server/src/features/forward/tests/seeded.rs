@@ -96,7 +96,9 @@ impl Run {
                 (Kind::Append, format!("EVAL return(redis.call('RPUSH','log',ARGV[1])) 0 {id}"))
             }
             // The write has to wait until the long reply has arrived.
-            (_, 5) if id % 8 == 0 => (Kind::Append, format!("{LONG_READ}; RPUSH log {id}")),
+            (_, 5) if id.is_multiple_of(8) => {
+                (Kind::Append, format!("{LONG_READ}; RPUSH log {id}"))
+            }
             _ => (Kind::Append, format!("RPUSH log {id}")),
         };
         let Caller { client, connection, due, .. } = &mut self.callers[number];
