@@ -16,7 +16,7 @@ use smallvec::SmallVec;
 use super::{LARGE_FRAME_BYTES, Log, Tier, Write};
 use crate::base::sync::{AtomicU64, CachePadded, Ordering, pause};
 use crate::format::error::WriteError;
-use crate::format::record::Kind;
+use crate::format::record::{Header, Kind};
 use crate::format::spaces::RESERVED;
 
 /// A place between two frames. It is the same on every store that shares the log.
@@ -37,6 +37,11 @@ pub(crate) const NOTE: Write<'static> = Write {
     lead: &[],
     value: &[],
 };
+
+#[inline]
+pub(crate) fn is_note(header: &Header, key: &[u8]) -> bool {
+    (header.kind, header.space, key) == (NOTE.kind, NOTE.space, NOTE.key)
+}
 
 /// How long a frame waits for its holders. They need microseconds, unless they are preempted.
 const HOLD_TIMEOUT: Duration = Duration::from_millis(100);

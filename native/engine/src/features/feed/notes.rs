@@ -4,7 +4,7 @@ use super::{FeedError, Kept, Position};
 use crate::engine::Engine;
 use crate::format::record::frame::Term;
 use crate::format::spaces::SpaceTable;
-use crate::log::notes::{Boundary, NOTE};
+use crate::log::notes::{Boundary, is_note};
 
 impl Engine {
     /// The end of the committed log. Unlike [`Engine::feed_position`], this reads nothing.
@@ -39,7 +39,7 @@ impl Engine {
                 let header = reader.read_record()?;
                 reader.position.offset += header.total_len();
                 let (key, value) = reader.record.split_at(header.key_len as usize);
-                if (header.kind, header.space, key) == (NOTE.kind, NOTE.space, NOTE.key) {
+                if is_note(&header, key) {
                     visit(value);
                 }
             }

@@ -12,6 +12,7 @@ use crate::format::record::{Header, Kind, View, frame};
 use crate::format::spaces::HIDDEN;
 use crate::log::Received;
 use crate::log::expiry_mark::{self, RESET};
+use crate::log::notes::is_note;
 use crate::maintenance::sweep::reset_horizon;
 use crate::store::access::{Access, Hint, Key};
 use crate::store::core::{Core, LOG_TIME_UNIT_MS};
@@ -64,6 +65,10 @@ pub(super) fn enter_frames(
             core.stage_threads > 1 && received.get(index + 1).is_some_and(is_alike);
         pending.reserve((records as usize).min(MAX_PENDING_RECORDS - pending.len()));
         for (address, view) in frame::records(bytes, at.address, records) {
+            // A note would end a run, and hide the key space that is worth prefetching.
+            if is_note(&view.header, view.key) {
+                continue;
+            }
             let is_independent = is_independent(&view.header);
             joins_next &= is_independent;
             let bytes = &bytes[(address - at.address) as usize..];
