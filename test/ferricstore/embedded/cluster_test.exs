@@ -251,7 +251,7 @@ defmodule FerricStore.Embedded.ClusterTest do
     assert Enum.filter(popped, &is_binary/1) ++ left == Enum.map(1..20, &"#{&1}")
   end
 
-  test "when the leader is killed, a write in flight says so, and everything else goes on" do
+  test "when the leader is killed, a blocked pop and everything else goes on" do
     [leader, follower, other] = roles(start(temporary_directory()))
     api(leader, :hset, ["hash", Map.new(1..2000, &{"field#{&1}", &1})])
     [cursor, first] = api(leader, :command, [~w(HSCAN hash 0 COUNT 1000)])
@@ -267,7 +267,9 @@ defmodule FerricStore.Embedded.ClusterTest do
 
     Process.unlink(leader)
     signal(call(leader, System, :pid, []), "KILL")
-    assert Error.unknown_outcome?(await(pop))
+    assert api(other, :rpush, ["empty", ~w(first second)]) == 2
+    assert await(pop) == {"empty", "first"}
+    assert api(other, :lrange, ["empty", 0, -1]) == ["second"]
 
     assert ["0", rest] = api(other, :command, [~w(HSCAN hash #{cursor} COUNT 5000)])
     assert length(first ++ rest) == 2 * 2000
