@@ -58,7 +58,6 @@ pub use log::SlowWrite;
 pub use log::counters::Counters;
 pub use log::expiry_hold::{ExpiryHold, SOURCE_KEY};
 pub use log::extent::{EXTENT_FILE, record_backup_files, verify_backup_files};
-pub use log::notes::Boundary;
 pub use log::remote_file::RemoteStorage;
 pub use log::remote_view::RemoteSegments;
 pub use log::settings::Durability;

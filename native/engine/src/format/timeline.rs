@@ -27,7 +27,7 @@ impl FromStr for Timeline {
 }
 
 /// A boundary between two frames.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogPosition {
     /// The number of the next frame.
     pub frame: u64,

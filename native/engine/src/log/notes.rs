@@ -19,15 +19,6 @@ use crate::format::error::WriteError;
 use crate::format::record::{Header, Kind};
 use crate::format::spaces::RESERVED;
 
-/// A place between two frames. It is the same on every store that shares the log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Boundary {
-    /// The number of the next frame, from 1.
-    pub frame: u64,
-    /// No record of that frame is below this address.
-    pub address: crate::Lsn,
-}
-
 pub(crate) const NOTE: Write<'static> = Write {
     kind: Kind::BasePart,
     space: RESERVED,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferric_engine::Boundary;
+use ferric_engine::history::LogPosition;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Access, Engine, Meta, Options};
 use ferric_runtime::{sim, thread};
@@ -22,7 +22,7 @@ fn put(access: &mut Access<'_>, len: usize) {
 }
 
 /// The lengths of the notes that are committed within this time.
-fn notes_after(engine: &Engine, from: Boundary, ms: u64) -> Vec<usize> {
+fn notes_after(engine: &Engine, from: LogPosition, ms: u64) -> Vec<usize> {
     engine.sync_soon();
     thread::sleep(Duration::from_millis(ms));
     let mut notes = Vec::new();
@@ -35,7 +35,7 @@ fn a_write_shares_one_frame_with_its_note_also_at_the_end_of_a_segment() {
     sim::run(1, || {
         let engine = open();
         for _ in 0..300 {
-            let from = engine.committed_end();
+            let from = engine.committed();
             let mut access = engine.enter(0);
             access.replace_label(Some(LABEL));
             put(&mut access, 3000);
@@ -43,7 +43,7 @@ fn a_write_shares_one_frame_with_its_note_also_at_the_end_of_a_segment() {
             assert!(access.append_note([b"a", &[2; 3000]]));
             drop(access);
             assert_eq!(notes_after(&engine, from, 20), [24, 3001]);
-            assert_eq!(engine.committed_end().frame, from.frame + 1);
+            assert_eq!(engine.committed().frame, from.frame + 1);
         }
     });
 }
@@ -52,7 +52,7 @@ fn a_write_shares_one_frame_with_its_note_also_at_the_end_of_a_segment() {
 fn a_write_that_holds_its_frame_too_long_is_committed_with_its_label_alone() {
     sim::run(1, || {
         let engine = open();
-        let from = engine.committed_end();
+        let from = engine.committed();
         let mut access = engine.enter(0);
         // Without a label, the second write would replace this one in place.
         put(&mut access, 10);

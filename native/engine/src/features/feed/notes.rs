@@ -4,22 +4,17 @@ use super::{FeedError, Kept, Position};
 use crate::engine::Engine;
 use crate::format::record::frame::Term;
 use crate::format::spaces::SpaceTable;
-use crate::log::notes::{Boundary, is_note};
+use crate::format::timeline::LogPosition;
+use crate::log::notes::is_note;
 
 impl Engine {
-    /// The end of the committed log. Unlike [`Engine::feed_position`], this reads nothing.
-    pub fn committed_end(&self) -> Boundary {
-        let mark = self.core().log.mark();
-        Boundary { frame: mark.number, address: mark.position }
-    }
-
     /// Visits all labels and notes that are committed after a boundary. Waits for the disk.
     ///
     /// # Errors
     /// See [`FeedError`].
     pub fn read_notes(
         &self,
-        from: Boundary,
+        from: LogPosition,
         visit: &mut dyn FnMut(&[u8]),
     ) -> Result<(), FeedError> {
         let position = Position {

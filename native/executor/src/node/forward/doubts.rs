@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use ferric_engine::Boundary;
+use ferric_engine::history::LogPosition;
 
 use super::lanes::Lane;
 use super::receipts::Sought;
@@ -24,7 +24,7 @@ const MAX_TIMEOUTS: u64 = 4;
 pub struct Ledger {
     /// The tag of the cluster whose log has them, and a place in it that they follow.
     pub cluster: u64,
-    pub from: Boundary,
+    pub from: LogPosition,
     pub token: u64,
     pub leadership: u64,
 }
@@ -58,7 +58,7 @@ impl Router {
 
     /// Takes over the round of one stream or, if the link has ended, those of all. The lane has had
     /// all replies whose receipts precede `settled`.
-    pub fn doubt(&self, lane: &Lane, stream: Option<u64>, settled: Boundary, now_ms: u64) {
+    pub fn doubt(&self, lane: &Lane, stream: Option<u64>, settled: LogPosition, now_ms: u64) {
         // Under this lock, so that a fence finds each round in one place or the other.
         let mut state = self.state.lock();
         let slots: Vec<_> = match stream {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::notifications::Post;
-use ferric_engine::Boundary;
+use ferric_engine::history::LogPosition;
 use ferric_runtime::random::HashMap;
 use ferric_sharding::Map;
 
@@ -60,7 +60,7 @@ pub struct Outbound {
     requested: u64,
     handled_replies: u64,
     /// All replies whose receipts precede this place in the peer's log have arrived on this lane.
-    settled: Boundary,
+    settled: LogPosition,
     /// The link's ID in the inbox and in marks, or 0 if the peer is this node.
     id: u64,
     /// Set if the peer takes marks.
@@ -143,7 +143,7 @@ impl Outbound {
             token: 0,
             requested: 0,
             handled_replies: 0,
-            settled: Boundary::default(),
+            settled: LogPosition::default(),
             id,
             sent_marks: None,
             advanced_ms: now_ms,

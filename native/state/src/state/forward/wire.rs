@@ -3,7 +3,7 @@
 //! A frame is a length of five bytes, a tag, and the fields in order. Numbers are LEB128, and byte
 //! strings follow their length. Later fields are ignored, so a version may add some.
 
-use ferric_engine::Boundary;
+use ferric_engine::history::LogPosition;
 
 use super::LinkError;
 use super::mesh::Interest;
@@ -51,14 +51,14 @@ impl<'a> Field<'a> for &'a [u8] {
     }
 }
 
-impl Field<'_> for Boundary {
+impl Field<'_> for LogPosition {
     fn put(self, out: &mut Vec<u8>) {
         self.frame.put(out);
         self.address.put(out);
     }
 
-    fn take(input: &mut &[u8]) -> Option<Boundary> {
-        Some(Boundary { frame: u64::take(input)?, address: u64::take(input)? })
+    fn take(input: &mut &[u8]) -> Option<LogPosition> {
+        Some(LogPosition { frame: u64::take(input)?, address: u64::take(input)? })
     }
 }
 
@@ -174,7 +174,7 @@ messages! {
     /// handled on this connection, and `settled` is the last such field that it has got there.
     1 Heartbeat {
         takes_parts: Added, link: Added<u64>, takes_lanes: Added, replies: Added<u64>,
-        settled: Added<Boundary>
+        settled: Added<LogPosition>
     }
     /// The current number of the entry node's clients with this interest.
     2 Interest { kind: Interest, name: &'a [u8], count: u64 }
@@ -217,7 +217,7 @@ messages! {
     13 AwaitFence { number: u64 }
     /// Asks what became of numbered rounds of the link with this `token`, whose receipts follow
     /// `from` in the log. If that link `has_ended`, it must run nothing more.
-    14 Inquire { token: u64, has_ended: bool, from: Boundary, rounds: &'a [u8] }
+    14 Inquire { token: u64, has_ended: bool, from: LogPosition, rounds: &'a [u8] }
 
     /// Also serves as the heartbeat. The leadership ID changes each time a node becomes leader.
     /// `cluster` is the tag of the sender's cluster.
@@ -227,7 +227,7 @@ messages! {
     /// receipts precede `settled` in the log have been sent on this connection.
     32 Status {
         role: Role, leadership: u64, cluster: Added<u64>, takes_marks: Added,
-        next_number: Added<u64>, libraries: Added<u64>, token: Added<u64>, settled: Added<Boundary>
+        next_number: Added<u64>, libraries: Added<u64>, token: Added<u64>, settled: Added<LogPosition>
     }
     /// `left` is how many bytes of the round's commands are unanswered after these replies.
     /// With `is_streaming`, the last of them is continued by the next `Reply`.
@@ -263,7 +263,7 @@ messages! {
     /// For a peer that `takes_lanes`: it may use `count` lanes, and `width` for each event loop.
     45 Lanes { token: u64, count: u64, width: u64 }
     /// Accepts a further lane, and serves as its heartbeat. `settled` is as in `Status`.
-    46 Joined { settled: Added<Boundary> }
+    46 Joined { settled: Added<LogPosition> }
     /// A client's script reads an undeclared key. It precedes each later `Invalidate` of that key.
     47 Track { stream: u64, key: &'a [u8] }
     /// Answers `Inquire` for one round: the replies that the entry node lacks, if that `is_known`.
@@ -369,14 +369,14 @@ mod tests {
                 next_number: Added(1),
                 libraries: Added(0),
                 token: Added(4),
-                settled: Added(Boundary { frame: 2, address: 8192 }),
+                settled: Added(LogPosition { frame: 2, address: 8192 }),
             },
             Message::Heartbeat {
                 takes_parts: Added(true),
                 link: Added(3),
                 takes_lanes: Added(true),
                 replies: Added(5),
-                settled: Added(Boundary::default()),
+                settled: Added(LogPosition::default()),
             },
             Message::Interest { kind: Interest::Tracking, name: &[7; 200], count: 128 },
         ];
@@ -402,7 +402,7 @@ mod tests {
             link: Added(0),
             takes_lanes: Added(false),
             replies: Added(0),
-            settled: Added(Boundary::default()),
+            settled: Added(LogPosition::default()),
         };
         assert_eq!(Message::decode(&[1]), Some(expected));
     }

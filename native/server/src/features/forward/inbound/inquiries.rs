@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use ferric_engine::Boundary;
 use ferric_engine::feed::FeedError;
+use ferric_engine::history::LogPosition;
 
 use super::{Event, Inbound};
 use crate::base::job::Job;
@@ -19,7 +19,7 @@ use crate::state::forward::wire::{Message, Stage};
 pub(super) struct Inquiry {
     token: u64,
     has_link_ended: bool,
-    from: Boundary,
+    from: LogPosition,
     rounds: Vec<Sought>,
     deadline_ms: u64,
     last_writes: LastWrites,

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use ferric_engine::Boundary;
 use ferric_engine::account::{Account, Charge, Purpose};
+use ferric_engine::history::LogPosition;
 
 use crate::state::forward::wire::Message;
 
@@ -15,7 +15,7 @@ enum Unsent {
     /// The beginning of a reply, and how much of it has been sent.
     Parts { replies: Vec<u8>, sent: usize, _charge: Charge },
     /// An encoded message that has to follow those parts, and a place before its receipts.
-    Message(Vec<u8>, Boundary),
+    Message(Vec<u8>, LogPosition),
 }
 
 /// The streams that are in the middle of a large reply. Each has at most its window and one reply.
@@ -32,7 +32,7 @@ impl LargeReplies {
     }
 
     /// A place before the receipts of all unsent replies.
-    pub(super) fn unsettled_from(&self) -> Option<Boundary> {
+    pub(super) fn unsettled_from(&self) -> Option<LogPosition> {
         let unsent = self.streams.iter().flat_map(|(_, queue)| queue);
         unsent
             .filter_map(|it| if let Unsent::Message(_, from) = it { Some(*from) } else { None })
@@ -60,7 +60,7 @@ impl LargeReplies {
     }
 
     /// Keeps a message behind its stream's unsent parts. False if there are none.
-    pub(super) fn defer(&mut self, stream: u64, message: Message<'_>, from: Boundary) -> bool {
+    pub(super) fn defer(&mut self, stream: u64, message: Message<'_>, from: LogPosition) -> bool {
         let Some(queue) = self.queue(stream) else { return false };
         let mut encoded = Vec::new();
         message.encode(&mut encoded);

@@ -1,7 +1,8 @@
 //! Tracks how far back in the log a lane's entry node may have to look for
 //! [receipts](crate::node::forward::receipts), and keeps compaction from there.
 
-use ferric_engine::{Boundary, ReaderHold};
+use ferric_engine::ReaderHold;
+use ferric_engine::history::LogPosition;
 
 use super::Inbound;
 use crate::node::forward::receipts::MAX_LOG_BYTES;
@@ -9,7 +10,7 @@ use crate::node::forward::receipts::MAX_LOG_BYTES;
 #[derive(Default)]
 pub(super) struct Settled {
     /// A recent end of the committed log, which the receipts of any new round follow.
-    pub(super) latest: Boundary,
+    pub(super) latest: LogPosition,
     /// Set once the lane has run a numbered round on this opening of the store.
     pub(super) hold: Option<ReaderHold>,
 }
@@ -17,30 +18,30 @@ pub(super) struct Settled {
 impl Inbound {
     /// A place before which the replies of all receipts are in the outbox. The default if this node
     /// does not lead.
-    pub(super) fn settle_receipts(&mut self) -> Boundary {
+    pub(super) fn settle_receipts(&mut self) -> LogPosition {
         if !self.server.serves() {
-            return Boundary::default();
+            return LogPosition::default();
         }
         // Read first: a stream that has written nothing when it is examined writes after this.
-        let latest = self.server.engine().committed_end();
+        let latest = self.server.engine().committed();
         self.settled.latest = latest;
         let streams = self.streams.values_mut().map(|stream| stream.unsettled_from(latest));
         streams.chain(self.large_replies.unsettled_from()).min().unwrap_or(latest)
     }
 
     /// Prepares for a numbered round, and returns a place that its receipts follow.
-    pub(super) fn keep_receipts(&mut self) -> Boundary {
+    pub(super) fn keep_receipts(&mut self) -> LogPosition {
         if self.settled.hold.is_none() && self.server.serves() {
             let engine = self.server.engine();
             // The entry node searches from the last place that it has been told of.
             self.settled.hold = Some(engine.hold_log(self.settled.latest.address));
-            self.settled.latest = engine.committed_end();
+            self.settled.latest = engine.committed();
         }
         self.settled.latest
     }
 
     /// Notes that the entry node has received the result of [`Inbound::settle_receipts`].
-    pub(super) fn release_receipts(&self, received: Boundary) {
+    pub(super) fn release_receipts(&self, received: LogPosition) {
         if let Some(hold) = &self.settled.hold {
             hold.set(
                 received.address.max(self.settled.latest.address.saturating_sub(MAX_LOG_BYTES)),

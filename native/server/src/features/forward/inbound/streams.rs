@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferric_engine::Boundary;
+use ferric_engine::history::LogPosition;
 use ferric_engine::{Lsn, Missing};
 use ferric_resp::{Decoder, Protocol};
 
@@ -62,7 +62,7 @@ pub(super) struct Stream {
     unacknowledged: usize,
     timer: Option<u64>,
     /// In a numbered round: the receipts of all unsent replies follow this place in the log.
-    receipts_from: Option<Boundary>,
+    receipts_from: Option<LogPosition>,
 }
 
 /// The result of a call on a worker.
@@ -79,7 +79,7 @@ impl Stream {
     }
 
     /// A place before the receipts of its unsent replies, given the end of the committed log.
-    pub(super) fn unsettled_from(&mut self, latest: Boundary) -> Boundary {
+    pub(super) fn unsettled_from(&mut self, latest: LogPosition) -> LogPosition {
         let Some(from) = self.receipts_from.as_mut().filter(|_| self.state != State::Idle) else {
             return latest;
         };

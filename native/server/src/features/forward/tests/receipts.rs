@@ -138,7 +138,7 @@ fn write_garbage_and_compact(world: &mut World, client: &mut Client) {
 #[test]
 fn a_pop_that_has_waited_longer_than_the_log_is_kept_gets_its_job() {
     let (mut world, [mut first, mut second, mut producer]) = start([1, 1, 0]);
-    let began = world.servers[0].engine().committed_end();
+    let began = world.servers[0].engine().committed();
     for worker in [&mut first, &mut second] {
         assert_eq!(worker.run(&mut world, "BLPOP jobs 0"), "(waiting)");
     }
