@@ -25,6 +25,9 @@ use crate::store::pins::PinOptions;
 pub(crate) const DEFAULT_SEGMENT_SIZE: u64 = 64 << 20;
 const MAX_STAGE_THREADS: usize = 16;
 
+/// See [`Options::affordable_memory`].
+pub type AffordableMemory = Arc<dyn Fn(u64) -> u64 + Send + Sync>;
+
 /// Settings of a store.
 #[derive(Clone)]
 pub struct Options {
@@ -94,6 +97,9 @@ pub struct Options {
     pub available_memory: Option<u64>,
     /// Measures the process. When little is free, the heap is trimmed and large requests give way.
     pub free_memory: Option<FreeMemory>,
+    /// For a store that shares its process: returns its budget for the next moments, given the
+    /// bytes that it has in memory. `max_memory` remains the upper limit.
+    pub affordable_memory: Option<AffordableMemory>,
     /// Called often while the store opens. An error aborts opening before memory runs out.
     pub check_memory: Option<Arc<dyn Fn() -> Result<(), String> + Send + Sync>>,
     /// The identity for a new store that is to share its log with others.
@@ -156,6 +162,7 @@ impl Options {
             max_index_memory: None,
             available_memory: None,
             free_memory: None,
+            affordable_memory: None,
             check_memory: None,
             identity: None,
             last_frame: None,

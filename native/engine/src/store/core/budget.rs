@@ -7,8 +7,10 @@ const MIN_INDEX_LIMIT: u64 = 112 << 20;
 
 /// The memory limits of a store.
 pub(crate) struct Budget {
-    /// Total limit in bytes; `u64::MAX` if there is none.
+    /// The limit that has been set, in bytes; `u64::MAX` if there is none.
     max: AtomicU64,
+    /// What the rest of the process leaves.
+    affordable: AtomicU64,
     /// Whether all segments fit in memory.
     pub all_fits: AtomicBool,
     /// See [`Options::max_index_memory`](crate::Options::max_index_memory).
@@ -25,6 +27,7 @@ impl Budget {
         let all_fits = AtomicBool::new(max == u64::MAX);
         Budget {
             max: AtomicU64::new(max),
+            affordable: AtomicU64::new(u64::MAX),
             all_fits,
             max_index,
             max_keys: AtomicU64::new(u64::MAX),
@@ -60,7 +63,11 @@ impl Budget {
     }
 
     pub(crate) fn max(&self) -> u64 {
-        self.max.load(Ordering::Relaxed)
+        self.max.load(Ordering::Relaxed).min(self.affordable.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn set_affordable(&self, bytes: u64) {
+        self.affordable.store(bytes, Ordering::Relaxed);
     }
 
     /// Sets the limit. Memory above it is released over the next seconds.

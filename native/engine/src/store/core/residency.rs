@@ -8,7 +8,7 @@ use crate::base::account::Account;
 use crate::keyspace::cache::chunks::Chunks;
 use crate::keyspace::fetch::Fetcher;
 use crate::keyspace::working_set::{PinnedKeys, WorkingSets};
-use crate::store::options::Options;
+use crate::store::options::{AffordableMemory, Options};
 
 /// The most bytes that the fetching threads have in flight together.
 const FETCH_BYTES: u64 = 8 << 20;
@@ -16,6 +16,7 @@ const FETCH_BYTES: u64 = 8 << 20;
 /// The part of [`Core`](super::Core) that decides which records are in memory.
 pub(crate) struct Residency {
     memory: Budget,
+    affordable: Option<AffordableMemory>,
     account: Arc<Account>,
     /// The read cache's memory.
     chunks: Arc<Chunks>,
@@ -32,6 +33,7 @@ impl Residency {
         }
         Residency {
             memory: Budget::new(options.max_memory, options.max_index_memory),
+            affordable: options.affordable_memory.clone(),
             chunks,
             fetcher: Arc::new(Fetcher::new(FETCH_BYTES, Arc::clone(&options.waiters_called))),
             naming: Naming::default(),
@@ -43,6 +45,13 @@ impl Residency {
     #[inline]
     pub(crate) fn memory(&self) -> &Budget {
         &self.memory
+    }
+
+    /// Adapts the budget to the rest of the process, given the store's `resident` bytes.
+    pub(crate) fn give_way(&self, resident: u64) {
+        if let Some(affordable) = &self.affordable {
+            self.memory.set_affordable(affordable(resident));
+        }
     }
 
     pub(crate) fn account(&self) -> &Arc<Account> {

@@ -110,6 +110,7 @@ impl Core {
         let segments = self.log.segments.usage(self.log.written());
         let cached = self.residency.chunks().allocated() + self.collections.objects().heap.used();
         let resident = index + idle + segments.buffer_bytes + segments.mapped_bytes + cached;
+        self.residency.give_way(resident);
         account.note_round(self.residency.memory().max(), index + open + OVERHEAD_BYTES, resident);
     }
 

@@ -26,6 +26,12 @@ const START_MARGIN_BYTES: u64 = 24 << 20;
 /// result applies. The rest is for connections, compaction, the page cache and other processes.
 const PERCENT_OF_ALL: u64 = 60;
 const PERCENT_OF_REST: u64 = 75;
+/// An embedded store leaves this many bytes free, or the memory limit divided by the divisor if
+/// that is more. The application can take them faster than the store gives way.
+const MIN_GUEST_RESERVE_BYTES: u64 = 72 << 20;
+const GUEST_RESERVE_DIVISOR: u64 = 6;
+/// It opens with at least this budget, from which a new store's segments get their size for good.
+const MIN_GUEST_START_BYTES: u64 = 64 << 20;
 
 /// The default budget on this machine, in bytes.
 pub fn share_of_machine() -> u64 {
@@ -55,6 +61,21 @@ pub fn limit_index(options: &mut Options) {
         limit.map(|limit| Arc::new(move || limit.saturating_sub(Os::memory().anonymous)) as _);
     options.check_memory =
         limit.map(|limit| Arc::new(start_guard(limit, || Os::memory().anonymous)) as _);
+}
+
+/// Makes a store give way to the application that embeds it. This lowers the budget with which it
+/// opens, so set the wanted one again afterwards.
+pub fn share_process(options: &mut Options) {
+    let Some(limit) = available_here().filter(|limit| options.max_memory <= *limit) else { return };
+    let measure = move |resident| affordable(limit, Os::memory().anonymous, resident);
+    options.max_memory = options.max_memory.min(measure(0).max(MIN_GUEST_START_BYTES));
+    options.affordable_memory = Some(Arc::new(measure));
+}
+
+/// The budget of a store that has `resident` of the bytes that its process has `used`.
+fn affordable(limit: u64, used: u64, resident: u64) -> u64 {
+    let reserve = (limit / GUEST_RESERVE_DIVISOR).max(MIN_GUEST_RESERVE_BYTES);
+    limit.saturating_add(resident).saturating_sub(used + reserve).max(MIN)
 }
 
 /// Returns a check that fails permanently once the process's `anonymous` memory is close to
@@ -169,6 +190,13 @@ mod tests {
         for _ in 0..2 {
             assert!(guard().is_err_and(|why| why.contains("limit of 1024 MiB")));
         }
+    }
+
+    #[test]
+    fn an_embedded_store_gets_what_the_application_leaves() {
+        let mib = |used: u64, own: u64| affordable(600 << 20, used << 20, own << 20) >> 20;
+        assert_eq!([mib(100, 0), mib(400, 300), mib(590, 300)], [400, 400, 210]);
+        assert_eq!(mib(590, 20), MIN >> 20);
     }
 
     #[test]
