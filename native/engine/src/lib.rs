@@ -71,7 +71,7 @@ pub use store::access::{
     PinnedValue, Source, ValueInfo, Victim,
 };
 pub use store::access::{Exported, LargeValue, NumberedPage, PageImport};
-pub use store::access::{Gate, Label, Restart, Role};
+pub use store::access::{Gate, Label, Restart, Role, Suspended};
 pub use store::access::{MAX_HELD_KEYS, MAX_REWRITTEN, UsedKeys};
 pub use store::core::CLOCK_SETTLING_MS;
 pub use store::core::ReaderHold;

@@ -61,12 +61,16 @@ impl Watch {
         self.deadline.store(u64::try_from(end.as_nanos()).unwrap_or(u64::MAX), Relaxed);
         self.work.store(allowance.work.unwrap_or(u64::MAX), Relaxed);
         self.memory.store(allowance.memory, Relaxed);
-        self.killed.store(false, Relaxed);
     }
 
-    /// Makes the running script stop at its next check.
+    /// Makes a script stop at its next check, even if it has yet to begin.
     pub fn kill(&self) {
         self.killed.store(true, Relaxed);
+    }
+
+    /// Undoes [`Watch::kill`] for the next script.
+    pub fn revive(&self) {
+        self.killed.store(false, Relaxed);
     }
 
     /// Why the script must stop, if it must.

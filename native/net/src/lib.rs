@@ -29,3 +29,4 @@ pub use links::{Links, PeerStream, Peers};
 pub use network::{Host, Network, Options};
 pub use tls::handshakes::TlsPort;
 pub use tls::{Certifier, ClientAuth, KeyPair, TlsOptions};
+pub use workers::Workers;

@@ -18,7 +18,7 @@ const SPARE_THREADS: usize = 4;
 
 /// A fixed pool of threads that run jobs in order. A client has one job at a time, so the number of
 /// clients bounds the queue.
-pub(crate) struct Workers {
+pub struct Workers {
     shared: Arc<Shared>,
 }
 
@@ -39,9 +39,11 @@ struct Queue {
 }
 
 impl Workers {
+    /// Starts the threads for `count` jobs at a time.
+    ///
     /// # Errors
     /// A thread cannot be started.
-    pub(crate) fn start(count: usize) -> io::Result<Workers> {
+    pub fn start(count: usize) -> io::Result<Workers> {
         let shared = Arc::new(Shared { max_running: count, ..Shared::default() });
         let workers = Workers { shared };
         for _ in 0..count + SPARE_THREADS {
@@ -51,7 +53,8 @@ impl Workers {
         Ok(workers)
     }
 
-    pub(crate) fn run(&self, job: impl FnOnce() + Send + 'static) {
+    /// Queues a job.
+    pub fn run(&self, job: impl FnOnce() + Send + 'static) {
         self.shared.queue.lock().jobs.push_back(Box::new(job));
         self.shared.added.notify_one();
     }

@@ -112,7 +112,7 @@ pub(super) fn routing_traits(full_name: &str, command: &Command) -> [Option<Trai
         "save" => Some(Trait::SavesFile),
         "select" => Some(Trait::Selects),
         "auth" => Some(Trait::EndsWithPassword),
-        "watch" => Some(Trait::Watches),
+        "watch" | "ferricstore.watch" | "ferricstore.preview" => Some(Trait::Watches),
         "subscribe" | "ssubscribe" => Some(Trait::SubscribesToChannels),
         "dbsize" | "keys" | "scan" | "randomkey" => Some(Trait::ListsKeys),
         "xinfo|consumers" | "xinfo|stream" => Some(Trait::UsesAccessStats),

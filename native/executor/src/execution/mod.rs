@@ -8,6 +8,7 @@ pub mod memory;
 pub mod nested;
 pub mod once;
 pub mod order;
+pub mod preview;
 pub mod redirect;
 mod run;
 pub mod scripts;

@@ -260,6 +260,7 @@ pub fn open_engine(
         if !regular.pause.is_in_effect(steady_ms()) {
             regular.expire_and_evict(access, layout);
         }
+        regular.watches.turns.expire(steady_ms());
         regular.tracking.tidy();
         regular.search.tend();
     }));

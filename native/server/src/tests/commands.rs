@@ -249,7 +249,7 @@ fn getkeys_of_every_command() {
             seen += 1;
         }
         let of_data = entry.has(Flag::Write) || entry.has(Flag::Readonly);
-        assert!(of_data || entry.command.name == "watch", "{}", entry.full_name);
+        assert!(of_data || entry.is(table::Trait::Watches), "{}", entry.full_name);
     }
     assert!(seen > 60, "{seen}");
 }

@@ -62,6 +62,8 @@ own_errors! {
         "TIMEOUT the leader did not answer in time; a write may still take effect";
     /// An embedded call's timeout passed before its command had any effect.
     CommandTimeout: Unavailable, "TIMEOUT the command did not finish in time";
+    /// An embedded transaction has used up its attempts.
+    Conflict: Unavailable, "ERR the transaction conflicted with other writes 100 times";
     /// An embedded store was stopped before the command ran.
     Stopped: Unavailable, "ERR the store has been stopped";
     /// The client of an embedded call or HTTP request was killed.

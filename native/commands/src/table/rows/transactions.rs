@@ -1,6 +1,6 @@
 //! Commands about transactions.
 
-use crate::table::Flag::{AllowBusy, Fast, Loading, NoScript, SkipSlowlog, Stale};
+use crate::table::Flag::{AllowBusy, Fast, Loading, NoMulti, NoScript, SkipSlowlog, Stale};
 use crate::table::{Begin, Command, Find, Flag, KeySpec, Runs, Trait};
 
 const FLAGS: &[Flag] = &[NoScript, Loading, Stale, Fast, AllowBusy];
@@ -59,6 +59,44 @@ pub static COMMANDS: &[Command] = &[
         since: "2.2.0",
         summary: "Has the next transaction run only if these keys are not changed before.",
         complexity: "O(1) for every key",
+        of_server: true,
+        runs: Runs::Leader,
+        ..ROW
+    },
+    Command {
+        name: "ferricstore.watch",
+        traits: &[Trait::Immediate, Trait::ReadsNoValue],
+        arity: -4,
+        flags: &[NoScript, NoMulti],
+        categories: &["slow", "transaction"],
+        keys: &[KeySpec {
+            flags: &["RO"],
+            notes: "",
+            begin: Begin::Index(1),
+            find: Find::Range { last: -3, step: 1, limit: 0 },
+        }],
+        since: "0.5.0",
+        summary: "Internal: watches keys for an embedded transaction, once it is its turn.",
+        complexity: "O(1) for every key",
+        of_server: true,
+        runs: Runs::Leader,
+        ..ROW
+    },
+    Command {
+        name: "ferricstore.preview",
+        traits: &[Trait::Immediate, Trait::ReadsNoValue],
+        arity: -4,
+        flags: &[NoScript, NoMulti],
+        categories: &["slow", "transaction"],
+        keys: &[KeySpec {
+            flags: &["RO"],
+            notes: "",
+            begin: Begin::Index(1),
+            find: Find::Range { last: 0, step: 1, limit: 0 },
+        }],
+        since: "0.5.0",
+        summary: "Internal: returns what a command would reply in an embedded transaction.",
+        complexity: "That of the command",
         of_server: true,
         runs: Runs::Leader,
         ..ROW

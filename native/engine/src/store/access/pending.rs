@@ -94,6 +94,11 @@ impl Change {
         matches!(&self.value, Value::Delta(deltas) if deltas.is_empty())
     }
 
+    /// Whether reading the value needs the stored object in the form for which its deltas were made.
+    pub(super) fn has_unapplied_deltas(&self) -> bool {
+        matches!(&self.value, Value::Delta(deltas) if !deltas.is_empty())
+    }
+
     /// About its peak memory, with its copy in the log, and the length of its value.
     pub(super) fn memory(&self) -> (usize, usize) {
         let (len, decoded) = match &self.value {

@@ -39,7 +39,9 @@ use crate::store::core::Core;
 const MAX_PENDING: usize = 1 << 30;
 /// After this many pauses a transaction copies objects instead of changing them in place: each
 /// pause reverts its tentative changes, and the next read applies them all again.
-const MAX_TENTATIVE_PAUSES: u32 = 4;
+pub(super) const MAX_TENTATIVE_PAUSES: u32 = 4;
+/// A resumed transaction copies a larger object only on a thread that may block.
+const MAX_QUICK_COPY_BYTES: usize = 64 << 10;
 /// A transaction that has used more keys than this reserves its whole shards.
 const MAX_RESERVED_KEYS: usize = 1024;
 
@@ -71,11 +73,13 @@ pub(super) struct Transaction<'e> {
     /// Its commit has been refused for that reason.
     is_outdated: bool,
     /// The pending flushes and swaps, if any.
-    arrangement: Option<Arrangement>,
-    pending: Pending,
+    pub(super) arrangement: Option<Arrangement>,
+    pub(super) pending: Pending,
+    /// Set if it is to be [suspended](super::suspend): the indexes of the changes with new deltas.
+    pub(super) patched: Option<Vec<usize>>,
     /// Bytes of keys, values and deltas that were buffered.
-    bytes: usize,
-    memory: PendingMemory,
+    pub(super) bytes: usize,
+    pub(super) memory: PendingMemory,
     /// Keys that count as changed though nothing is written, with their old space numbers.
     claimed: Vec<(u16, Box<[u8]>)>,
 }
@@ -110,6 +114,7 @@ impl<'e> Transaction<'e> {
             is_outdated: false,
             arrangement: None,
             pending: Pending::default(),
+            patched: None,
             bytes: 0,
             memory: PendingMemory::default(),
             claimed: Vec::new(),
@@ -281,6 +286,10 @@ impl<'e> Transaction<'e> {
             let space = arrangement.order[usize::from(space)];
             arrangement.emptied[usize::from(space)] = true;
             self.pending.forget(space);
+        }
+        if let Some(patched) = &mut self.patched {
+            // The remaining changes have new indexes.
+            *patched = (0..self.pending.len()).collect();
         }
         if let Some((a, b)) = swapped {
             arrangement.order.swap(usize::from(a), usize::from(b));
@@ -592,7 +601,7 @@ impl<'e> Locked<'_, 'e> {
     }
 
     /// Applies a key's pending deltas to the stored object if it can revert them, else to a copy.
-    fn apply_pending(&mut self, key: &Key<'_>, place: usize) -> Result<(), ReadError> {
+    pub(super) fn apply_pending(&mut self, key: &Key<'_>, place: usize) -> Result<(), ReadError> {
         let codec = self.access.core.collections.codec();
         let found = self.read(key, Part::Value)?.ok_or(ReadError::Damaged)?;
         let found = self.with_object(key, found)?;
@@ -608,8 +617,15 @@ impl<'e> Locked<'_, 'e> {
                 self.transaction().pending.at(place).patch_tentatively(tentative)
             }
             None => {
+                let must_be_quick = self.transaction().patched.is_some() && !self.access.blocking;
                 let stored = self.entry(key, &found);
                 let copy = stored.object.and_then(|object| object.snapshot());
+                if must_be_quick
+                    && copy.is_none()
+                    && stored.object.is_some_and(|it| it.heap_bytes() > MAX_QUICK_COPY_BYTES)
+                {
+                    return Err(Contended.into());
+                }
                 let copy = copy.map_or_else(|| codec.decode(stored.meta, &stored.image()), Ok);
                 copy.and_then(|copy| self.transaction().pending.at(place).patch_copy(copy))
             }
@@ -692,6 +708,9 @@ impl<'e> Locked<'_, 'e> {
         let transaction = self.transaction();
         let key = transaction.stored_key(op.key());
         let pending = &mut transaction.pending;
+        if let (Some(patched), Op::Patch { .. }) = (&mut transaction.patched, op) {
+            patched.push(place.unwrap_or(pending.len()));
+        }
         match *op {
             Op::Put { meta, value, .. } => {
                 pending.write(&key, place, (meta, Value::image(value)), stored, update);

@@ -13,6 +13,7 @@ use crate::base::clock::steady_ms;
 use crate::base::control::{Control, POLL_AGAIN};
 use crate::base::errors::OwnError;
 use crate::base::progress::Next;
+use crate::execution::once::call::check_supported;
 use crate::node::context::{Fault, Outcome};
 use crate::node::fence::HeldReply;
 use crate::state::uncommitted::Position;
@@ -49,11 +50,15 @@ impl Batch<'_> {
         self.protect_standby();
         let may_write_anyway = self.session.source.is_some() || entry.is(Trait::ManagesStore);
         let known_orphans = self.known_orphans;
+        if self.asks_before_effects(entry) {
+            client.cancellation.allow();
+        }
         let mut counted = None;
         self.access.set_gate(Some(Box::new(move || {
             if counted.is_none() {
                 let count = server.node.router.calls.admit();
-                let is_refused = client.is_killed()
+                let is_refused = !client.cancellation.forbid()
+                    || client.is_killed()
                     || account.revision() != rights
                     || may_change && server.node.pause.is_in_effect(steady_ms())
                     || server.is_read_only() && !was_read_only && !may_write_anyway
@@ -63,6 +68,21 @@ impl Batch<'_> {
             }
             counted.is_some()
         })));
+    }
+
+    /// Whether all that a command changes passes the engine's gate.
+    fn asks_before_effects(&self, entry: &CommandEntry) -> bool {
+        let asks = |entry: &CommandEntry| {
+            is_data_command(entry)
+                || entry.has(Flag::Readonly)
+                || [Trait::RunsScript, Trait::Wraps, Trait::Watches].iter().any(|it| entry.is(*it))
+        };
+        let is_decided = self.is_already_decided() || self.session.has_waited();
+        match self.session.multi().filter(|_| entry.is(Trait::RunsTransaction)) {
+            _ if is_decided => false,
+            Some(multi) => multi.entries().all(|it| asks(it) || check_supported(it).is_ok()),
+            None => asks(entry),
+        }
     }
 
     /// Admits a data command again that has not written, and may show what has been written since.
@@ -78,6 +98,7 @@ impl Batch<'_> {
     /// Its reply begins at `mark`.
     #[cold]
     pub(super) fn end_uncounted(&mut self, entry: &CommandEntry, mark: usize, ran: Ran) -> Ran {
+        self.session.client().cancellation.forbid();
         self.access.set_gate(None);
         self.access.keep_locked(false);
         self.counted = None;

@@ -115,6 +115,7 @@ impl<'c> Batch<'c> {
                 if entry.is(Trait::RunsScript)
                     || entry.is(Trait::RunsTransaction)
                     || entry.is(Trait::Wraps)
+                    || entry.is(Trait::Watches)
                 {
                     let slot = if let Place::Slot(slot) = place { Some(slot) } else { None };
                     self.session.running.slot_rule =

@@ -1,7 +1,8 @@
-//! Commands that have to wait until CLIENT PAUSE is over, or for the writes of a closed connection.
+//! Commands that have to wait until CLIENT PAUSE is over, for the writes of a closed connection, or
+//! for a transaction's exclusive turn.
 
 use ferric_commands::Args;
-use ferric_commands::table::{CommandEntry, Flag, Trait};
+use ferric_commands::table::{CommandEntry, Flag, Trait, keys_of};
 use ferric_runtime::sim::probe::{self, is_broken};
 
 use super::Ran;
@@ -12,12 +13,15 @@ use crate::base::progress::Next;
 use crate::state::clients::orphans::Footprint;
 use crate::state::refusal::Refusal;
 use crate::state::transactions::Multi;
+use crate::state::transactions::watches::Watch;
 
 impl Batch<'_> {
     /// Whether any command may have to wait.
     #[inline]
     pub(super) fn may_postpone(&self) -> bool {
-        self.server.node.pause.is_active() || self.server.clients().orphans.are_any()
+        self.server.node.pause.is_active()
+            || self.server.clients().orphans.are_any()
+            || self.server.node.watches.turns.are_any_exclusive()
     }
 
     /// Stops a command that has to wait.
@@ -26,7 +30,35 @@ impl Batch<'_> {
         if !self.may_postpone() {
             return None;
         }
-        self.await_pause(entry, args).map(Ran::Stopped).or_else(|| self.await_orphans(entry, args))
+        self.await_pause(entry, args)
+            .map(Ran::Stopped)
+            .or_else(|| self.await_orphans(entry, args))
+            .or_else(|| self.await_turns(entry, args))
+    }
+
+    #[cold]
+    fn await_turns(&mut self, entry: &CommandEntry, args: Args<'_>) -> Option<Ran> {
+        let (turns, session) = (&self.server.node.watches.turns, &*self.session);
+        if !turns.are_any_exclusive() || session.source.is_some() {
+            return None;
+        }
+        let own = session.watching().and_then(Watch::ticket);
+        let is_excluded = |entry: &CommandEntry, args: Args<'_>| {
+            let keys = keys_of(entry, args).unwrap_or_default();
+            self.may_change(entry, args)
+                && keys.iter().any(|key| turns.excludes(session.db(), args[key.position], own))
+        };
+        let has_to_wait = match session.multi() {
+            None => is_excluded(entry, args),
+            Some(multi) => {
+                entry.is(Trait::RunsTransaction)
+                    && multi.queue().any(|(entry, args)| is_excluded(entry, &args))
+            }
+        };
+        has_to_wait.then(|| {
+            self.session.end_turn();
+            Ran::Stopped(Next::Control(POLL_AGAIN))
+        })
     }
 
     /// Returns how a command has to wait, if a pause applies to it. Monitors are never paused.

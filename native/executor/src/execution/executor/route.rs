@@ -283,7 +283,8 @@ impl Batch<'_> {
 
     /// Fails a command that began here, while this node was its leader.
     pub(super) fn check_forwardable(&mut self, entry: &CommandEntry) -> Option<Ran> {
-        let has_job = self.session.job().is_some() && !entry.has(Flag::Readonly);
+        let has_job =
+            self.session.job().is_some() && !entry.has(Flag::Readonly) && !entry.is(Trait::Watches);
         (has_job || self.session.running.sent_keys.is_some())
             .then(|| self.fail(entry, OwnError::LeaderChanged.text().as_bytes()))
     }

@@ -47,7 +47,11 @@ impl<'a> Call<'a> {
         let inner = &args[WRAPPED_AT..];
         let subject = match is_mark(args) {
             true => Subject::Transaction(inner.get(1).copied()),
-            false => Subject::Command(find(server, inner)?, inner),
+            false => {
+                let entry = find(server, inner)?;
+                check_supported(entry)?;
+                Subject::Command(entry, inner)
+            }
         };
         Ok(Call { id: args[1], seconds: seconds.unsigned_abs(), subject })
     }
@@ -70,7 +74,8 @@ pub fn check_id(id: &[u8]) -> Result<(), Vec<u8>> {
     Err(format!("ERR the id of ONCE must be 1 to {MAX_ID_BYTES} bytes long").into())
 }
 
-fn find(server: &Server, args: Args<'_>) -> Result<&'static CommandEntry, Vec<u8>> {
+/// Finds a command that another one is to run.
+pub(crate) fn find(server: &Server, args: Args<'_>) -> Result<&'static CommandEntry, Vec<u8>> {
     if let Some(text) = server.missing(args) {
         return Err(text);
     }
@@ -82,11 +87,11 @@ fn find(server: &Server, args: Args<'_>) -> Result<&'static CommandEntry, Vec<u8
     if !entry.is_callable() || !entry.accepts(args.len()) {
         return Err(refusal::arity(entry).text);
     }
-    check_supported(entry).map(|()| entry)
+    Ok(entry)
 }
 
 /// Refuses commands whose effects are not in the log, which a stored reply could not represent.
-pub(super) fn check_supported(entry: &CommandEntry) -> Result<(), Vec<u8>> {
+pub(crate) fn check_supported(entry: &CommandEntry) -> Result<(), Vec<u8>> {
     let is_supported = match entry.full_name.as_str() {
         "publish" | "spublish" | "ping" | "echo" | "time" | "dbsize" => true,
         "multi" | "exec" => {

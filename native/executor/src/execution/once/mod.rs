@@ -6,7 +6,7 @@
 
 pub mod attempt;
 pub mod call;
-mod reply;
+pub(super) mod reply;
 
 use ferric_commands::table::{CommandEntry, Trait};
 

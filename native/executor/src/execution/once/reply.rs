@@ -36,7 +36,7 @@ pub fn prepare_reply(ctx: &mut Context<'_, '_>, entry: &CommandEntry) {
 }
 
 /// Writes a recorded reply in the version of `out`.
-pub(super) fn send(recorded: &[u8], out: &mut Encoder) -> Result<(), Malformed> {
+pub(crate) fn send(recorded: &[u8], out: &mut Encoder) -> Result<(), Malformed> {
     if out.is_recording() {
         out.raw(recorded);
         return Ok(());

@@ -180,7 +180,8 @@ fn interpret(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Faul
         allowance: if long { LONG_LIMITS } else { short },
     };
     let Worker { interpreter, replies: [reply, inner], .. } = &mut *worker;
-    let running = long.then(|| scripts.running.begin(interpreter.watch(), call));
+    let running =
+        long.then(|| scripts.running.begin(interpreter.watch(), call, ctx.caller.session.client()));
     let (db, now_us, started) = (ctx.caller.session.db(), ctx.now_us, long.then(time::now));
     ctx.now_us = ctx.caller.session.first_run_at(now_us);
     reply.set_protocol(ctx.reply.protocol());
@@ -206,7 +207,8 @@ fn interpret(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Faul
     ctx.reply.raw(reply.as_slice());
     ctx.now_us = now_us;
     ctx.caller.session.select(db);
-    drop(running);
+    let is_killed = matches!(end, End::Stopped(Stop::Killed));
+    let cancelled = running.filter(|_| is_killed).and_then(|it| it.cancelled());
     // The charge for the run's garbage ends here, and that for idle interpreters lags by a second.
     if !long || interpreter.memory() <= bytes_before + SMALL_WORK_BYTES as usize {
         scripts.pool.put(worker);
@@ -220,7 +222,7 @@ fn interpret(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Faul
     match end {
         End::Done => Ok(Ok(())),
         End::Failed(failure) => Ok(Err(error_of(code, failure))),
-        End::Stopped(Stop::Killed) => Err(KILLED),
+        End::Stopped(Stop::Killed) => Err(cancelled.map_or(KILLED, |it| Fault::Ended(it.text()))),
         End::Stopped(Stop::Long) => Err(if long { TOO_LONG } else { Fault::Rerun(Rerun::Long) }),
         End::Stopped(Stop::Host) => Err(fault.unwrap_or(TOO_LONG)),
     }

@@ -22,7 +22,7 @@ use crate::node::groups::place::Place;
 use crate::node::session::{ReplyMode, Session};
 use crate::state::blocked::Waiter;
 use crate::state::clients::orphans::Footprint;
-use crate::state::forward::wire::RemoteWatch;
+use crate::state::forward::wire::{Message, RemoteWatch};
 use crate::state::transactions::Multi;
 
 /// No further command joins a round of this many bytes.
@@ -235,6 +235,14 @@ impl Forward {
         {
             // The round may be in doubt.
             stream.slot.note_unblock(false);
+        }
+    }
+
+    /// Asks the leader to kill the script that an embedded caller no longer wants to wait for.
+    pub fn cancel_script(&self) {
+        if let Some(stream) = &self.stream {
+            let message = Message::Unblock { stream: stream.id, with_error: false };
+            stream.link.outbox.send_ordered(message);
         }
     }
 

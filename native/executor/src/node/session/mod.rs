@@ -33,6 +33,7 @@ use crate::state::scripts::Libraries;
 use crate::state::statistics::monitors::MonitorGuard;
 use crate::state::tracking::TrackingGuard;
 use crate::state::transactions::Multi;
+use crate::state::transactions::previews::Previews;
 use crate::state::transactions::watches::Watch;
 use freshness::Freshness;
 use running::Running;
@@ -76,7 +77,7 @@ pub struct Session {
     pub(crate) runs_ahead: bool,
     /// See [`Session::set_http`].
     pub max_exec_reply: usize,
-    seeds: Seeds,
+    pub(crate) seeds: Seeds,
     /// The state of the running command.
     pub running: Running,
     /// What that command has fetched, for itself and for the next ones of its pipeline.
@@ -86,6 +87,10 @@ pub struct Session {
     /// The commands since MULTI.
     multi: Option<Multi>,
     watch: Option<Watch>,
+    /// The writes that have been previewed since the first key was watched.
+    pub previews: Option<Box<Previews>>,
+    /// The time of the running command's first preview.
+    pub previewed_at_us: Option<u64>,
     subscriptions: Option<Box<Subscriptions>>,
     /// The function libraries as the open transaction has changed them, if it has.
     libraries: Option<Arc<Libraries>>,
@@ -169,6 +174,8 @@ impl Session {
             awaited: 0,
             multi: None,
             watch: None,
+            previews: None,
+            previewed_at_us: None,
             subscriptions: None,
             libraries: None,
             catalog_undo: None,

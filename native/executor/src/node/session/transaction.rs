@@ -48,6 +48,7 @@ impl Session {
     /// Rolls back the transaction's libraries and subscriptions.
     pub fn roll_back(&mut self) {
         self.libraries = None;
+        self.previewed_at_us = None;
         self.catalog_undo = None;
         self.running.monitor_lines.clear();
         if let Some(subscriptions) = &mut self.subscriptions {
@@ -105,6 +106,7 @@ impl Session {
     /// Unwatches all keys.
     pub fn unwatch(&mut self) {
         self.watch = None;
+        self.previews = None;
         self.client.watched_keys.store(0, Relaxed);
         self.forward.unwatch();
     }

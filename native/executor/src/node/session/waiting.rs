@@ -64,6 +64,10 @@ impl Session {
         if let Some(end) = self.running.deadline_ms {
             request.timeout_ms = end.saturating_sub(steady_ms()).max(1);
         }
+        // From now on, another client's write can run the command.
+        if !self.client.cancellation.forbid() {
+            self.client.kill();
+        }
         let silent = match &self.resumed {
             Some(before) => before.silent,
             None => self.reply_mode != ReplyMode::On,
@@ -130,6 +134,15 @@ impl Session {
         } else if let Some(turn) = &self.running.turn {
             turn.wake();
         }
+    }
+
+    /// Whether the running command may have taken effect, although it has no reply yet.
+    pub fn has_pending_outcome(&self) -> bool {
+        self.is_in_doubt()
+            || self.blocked.is_some()
+            || self.running.answer.is_some()
+            || self.running.fence.is_some()
+            || self.running.sent_keys.is_some()
     }
 
     /// Ends the wait early, as CLIENT UNBLOCK does. A reply that is ready is kept.

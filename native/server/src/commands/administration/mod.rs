@@ -32,6 +32,7 @@ fn time(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     // The batch's time was read before any lock was taken. With it, scripts that run one after
     // another on a key could see the time go back, which breaks rate limiters.
     let now_us = ctx.now_us.max(crate::base::clock::wall_clock_us());
+    let now_us = ctx.caller.session.previewed_at_us.unwrap_or(now_us);
     // Nor may later commands use an earlier time.
     ctx.access.publish_clock();
     ctx.access.depend_on_clock();

@@ -141,7 +141,7 @@ fn send(ctx: &mut Context<'_, '_>, options: &Options<'_>, before: Option<&Migrat
         });
         match dumped? {
             Some((expiry_ms, payload)) => {
-                watch.set_last_expiry(expiry_ms);
+                watch.note_expiry(expiry_ms);
                 let ttl =
                     if expiry_ms == 0 { 0 } else { expiry_ms.saturating_sub(ctx.now_ms()).max(1) };
                 let ttl = ttl.to_string();

@@ -5,6 +5,7 @@
 //! only, a full log) aborts the transaction without effect, and EXEC is rerun from its beginning;
 //! [`crate::execution::cold`] bounds how often.
 
+mod embedded;
 #[cfg(test)]
 mod tests;
 
@@ -17,17 +18,21 @@ use crate::base::errors::OwnError;
 use crate::execution::cold::{self, Keyspace, MAX_COMMANDS};
 use crate::execution::memory::MAX_UNCHARGED_ARG_BYTES;
 use crate::execution::nested::{nested, refuse};
-use crate::execution::{once, order};
+use crate::execution::{once, order, preview};
 use crate::node::buffers::{CHARGE_STEP_BYTES, charge_client};
 use crate::node::catalog;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::forward::is_for_leader;
 use crate::node::forward::round::replies_in;
 use crate::state::acl::CallOrigin;
+use crate::state::transactions::previews::Previewed;
 use crate::state::transactions::{Multi, QueuedArgs, Shards};
 
 const REPLIES_TOO_LARGE: Fault =
     Fault::error("EXECABORT Transaction discarded because its replies are too large.");
+
+/// Never sent: EXEC replies as it does when a watched key has changed.
+const UNLIKE_PREVIEW: Fault = Fault::Ended("ERR a reply differs from its preview");
 
 /// The command handlers.
 pub(crate) const HANDLERS: Handlers = &[
@@ -36,6 +41,8 @@ pub(crate) const HANDLERS: Handlers = &[
     ("discard", discard),
     ("watch", watch),
     ("unwatch", unwatch),
+    ("ferricstore.watch", embedded::watch),
+    ("ferricstore.preview", embedded::preview),
 ];
 
 fn multi(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
@@ -61,21 +68,26 @@ fn watch(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         return Err(Fault::error("ERR WATCH inside MULTI is not allowed"));
     }
     ctx.bound(args.len(), MAX_KEYS)?;
+    watch_keys(ctx, &args[1..])?;
+    ctx.reply.ok();
+    Ok(())
+}
+
+fn watch_keys(ctx: &mut Context<'_, '_>, names: Args<'_>) -> Outcome {
     let db = ctx.db;
-    for name in &args[1..] {
+    for name in names {
         // Watch before reading, so that no change is missed.
         ctx.caller.session.watch(&ctx.caller.server.node.watches).add(db, name);
     }
     let watched = ctx.caller.session.watching().map_or(0, |watch| watch.keys().len());
     ctx.caller.session.client().watched_keys.store(watched, Relaxed);
-    for name in &args[1..] {
+    for name in names {
         let key = ctx.key(name);
         // Taking the lock waits for any writer that has not seen the new watch.
         let value_info = ctx.access.acquire(&key)?.value_info(&key)?;
         let expiry_ms = value_info.map_or(0, |value_info| value_info.meta.end_ms());
-        ctx.caller.session.watch(&ctx.caller.server.node.watches).set_expiry(db, name, expiry_ms);
+        ctx.caller.session.watch(&ctx.caller.server.node.watches).note_expiry(expiry_ms);
     }
-    ctx.reply.ok();
     Ok(())
 }
 
@@ -94,7 +106,14 @@ fn exec(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
         return Err(Fault::error("EXECABORT Transaction discarded because of previous errors."));
     }
     let before = ctx.caller.session.checkpoint();
-    let outcome = run(ctx, &multi);
+    let (mut previews, mark) = (ctx.caller.session.previews.take(), ctx.reply.len());
+    let previewed = previews.as_mut().map_or(&[][..], |previews| {
+        // These copies would keep the stored objects from being changed in place.
+        previews.effects = None;
+        &previews.writes
+    });
+    let outcome = run(ctx, &multi, previewed);
+    ctx.caller.session.previews = previews;
     if outcome.is_err() {
         catalog::changes::roll_back(ctx);
     }
@@ -111,6 +130,11 @@ fn exec(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
             ctx.events.truncate(0);
             ctx.caller.session.restore_checkpoint(before);
             ctx.caller.session.leave_multi();
+            if outcome == Err(UNLIKE_PREVIEW) {
+                ctx.reply.truncate(mark);
+                ctx.reply.null_array();
+                return Ok(());
+            }
         }
         // EXEC is rerun from its beginning.
         Err(_) => {
@@ -127,7 +151,7 @@ fn exec(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
 }
 
 /// Runs the commands, unless a watched key has been changed.
-fn run(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
+fn run(ctx: &mut Context<'_, '_>, multi: &Multi, previewed: &[Previewed]) -> Outcome {
     ctx.bound(multi.len(), MAX_KEYS)?;
     ctx.bound(multi.longest_command(), MAX_UNCHARGED_ARG_BYTES)?;
     if multi.entries().any(|entry| entry.command.group == "server") {
@@ -156,8 +180,10 @@ fn run(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
         return Ok(());
     }
     match &attempt {
-        Some(attempt) => attempt.record_transaction(ctx, multi, |ctx| run_queue(ctx, multi))?,
-        None => run_queue(ctx, multi)?,
+        Some(attempt) => {
+            attempt.record_transaction(ctx, multi, |ctx| run_queue(ctx, multi, previewed))?
+        }
+        None => run_queue(ctx, multi, previewed)?,
     }
     if ctx.access.needs_more_shards() {
         return Err(Fault::Rerun(Rerun::Paused));
@@ -175,7 +201,7 @@ fn hold_watched_keys(ctx: &mut Context<'_, '_>) -> Outcome {
     Ok(())
 }
 
-fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
+fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi, mut previewed: &[Previewed]) -> Outcome {
     let start = ctx.reply.len();
     ctx.reply.array(multi.len());
     let mut queue = multi.queue();
@@ -204,7 +230,7 @@ fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
         }
         once::prepare_reply(ctx, entry);
         match ctx.caller.server.permit(ctx.caller.session, entry, &args, CallOrigin::Exec) {
-            Ok(()) => nested(ctx, entry, &args).inspect_err(|fault| {
+            Ok(()) => run_queued(ctx, (entry, &args), &mut previewed).inspect_err(|fault| {
                 if *fault == Fault::Rerun(Rerun::Cold) {
                     note_next(ctx, queue.clone());
                 }
@@ -212,6 +238,7 @@ fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
             Err(_) if ctx.caller.session.has_outdated_rights() => {
                 return Err(Fault::Rerun(Rerun::Paused));
             }
+            Err(text) if !previewed.is_empty() => return Err(Fault::Bytes(text)),
             Err(text) => refuse(ctx, entry, &text),
         }
         if ctx.reply.len() - start > ctx.caller.session.max_exec_reply && answer.is_none() {
@@ -219,6 +246,23 @@ fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
         }
     }
     Ok(())
+}
+
+/// Runs one command, as its preview has run if it is the first of `previewed`.
+#[inline]
+fn run_queued(
+    ctx: &mut Context<'_, '_>,
+    (entry, args): (&'static CommandEntry, Args<'_>),
+    previewed: &mut &[Previewed],
+) -> Outcome {
+    match previewed.split_first() {
+        Some((write, later)) if *write.command.args() == *args => {
+            *previewed = later;
+            let is_valid = preview::repeat(ctx, write)? || ctx.access.needs_more_shards();
+            if is_valid { Ok(()) } else { Err(UNLIKE_PREVIEW) }
+        }
+        _ => nested(ctx, entry, args),
+    }
 }
 
 /// Records what the next commands need from disk, so that it is fetched in one batch.

@@ -1,5 +1,6 @@
 //! The registry of connected clients, for CLIENT LIST, CLIENT KILL and INFO.
 
+mod cancellation;
 pub mod intake;
 pub mod orphans;
 pub mod output_limits;
@@ -11,7 +12,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU16, AtomicU64, AtomicUsize};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwap;
 use ferric_commands::{Args, RedisVersion, table};
@@ -112,6 +113,10 @@ pub struct Client {
     pub watched_keys: AtomicUsize,
     /// See [`Client::abandon`].
     abandoned: AtomicBool,
+    /// Asks whether the process that holds the session has ended. Others can learn of that before
+    /// the session is closed.
+    pub has_ended: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
+    pub cancellation: cancellation::Cancellation,
     /// Set while its connection is closed, and its writes have yet to run.
     pub orphan: Mutex<Weak<orphans::Orphan>>,
     /// See [`Client::note_draining`].
@@ -188,6 +193,8 @@ impl Client {
             watched_keys: AtomicUsize::new(0),
             orphan: Mutex::default(),
             abandoned: AtomicBool::new(false),
+            has_ended: OnceLock::new(),
+            cancellation: Default::default(),
             draining: AtomicBool::new(false),
             forwarding: AtomicU8::new(0),
             blocked: AtomicBool::new(false),
@@ -483,7 +490,9 @@ impl Client {
     /// Whether a blocking command must not take anything for this client.
     #[inline]
     pub fn is_abandoned(&self) -> bool {
-        self.abandoned.load(Relaxed) || self.is_killed()
+        self.abandoned.load(Relaxed)
+            || self.is_killed()
+            || self.has_ended.get().is_some_and(|has_ended| has_ended())
     }
 
     /// Records that the connection stays open only to send its last replies. Until then the client

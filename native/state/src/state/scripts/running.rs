@@ -1,6 +1,7 @@
 //! Tracks long-running scripts, and kills them on request.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use ferric_lua::Watch;
@@ -8,6 +9,8 @@ use ferric_runtime::sync::Mutex;
 use ferric_runtime::time;
 
 use super::call::{Call, Code};
+use crate::base::errors::OwnError;
+use crate::state::clients::{Client, Transport};
 
 /// Maximum arguments shown of the command that called a function, and maximum bytes of each.
 const MAX_ARGS: usize = 32;
@@ -63,33 +66,77 @@ struct Entry {
     kind: Kind,
     started: Instant,
     killed: bool,
+    client: Arc<Client>,
+    /// Its reply, if something other than a command has killed it.
+    cancelled: Option<OwnError>,
 }
 
-/// Scripts on dirty schedulers, in the order in which they have begun.
+impl Entry {
+    fn cancel(&mut self, reply: OwnError) {
+        self.killed = true;
+        self.cancelled = Some(reply);
+        self.watch.kill();
+    }
+}
+
+/// Scripts on workers, in the order in which they have begun.
 #[derive(Default)]
-pub struct Running(Mutex<Vec<Entry>>);
+pub struct Running {
+    entries: Mutex<Vec<Entry>>,
+    is_stopped: AtomicBool,
+}
 
 impl Running {
     /// Registers a running script, until the guard is dropped.
-    pub fn begin(&self, watch: &Arc<Watch>, call: &Call<'_>) -> Guard<'_> {
+    pub fn begin(&self, watch: &Arc<Watch>, call: &Call<'_>, client: &Arc<Client>) -> Guard<'_> {
         let (watch, started) = (Arc::clone(watch), time::now());
         let (kind, function) = match call.code {
             Code::Script(_) => (Kind::Script, None),
             Code::Function(_) => (Kind::Function, Some(describe(call, started))),
         };
-        let entry = Entry { function, watch: Arc::clone(&watch), kind, started, killed: false };
-        self.0.lock().push(entry);
+        let mut entry = Entry {
+            function,
+            watch: Arc::clone(&watch),
+            kind,
+            started,
+            killed: false,
+            client: Arc::clone(client),
+            cancelled: None,
+        };
+        let mut entries = self.entries.lock();
+        if self.is_stopped.load(Ordering::Relaxed) {
+            entry.cancel(OwnError::Stopped);
+        } else if client.is_killed() && client.peer.transport == Transport::Embedded {
+            entry.cancel(OwnError::Disconnected);
+        }
+        entries.push(entry);
         Guard { running: self, watch }
+    }
+
+    /// Kills the script of an embedded caller that has stopped waiting for it. As on Redis, that of
+    /// a connection goes on.
+    pub fn cancel(&self, client_id: u64) {
+        for entry in self.entries.lock().iter_mut() {
+            if entry.client.id == client_id && entry.client.peer.transport == Transport::Embedded {
+                entry.cancel(OwnError::CommandTimeout);
+            }
+        }
+    }
+
+    /// Kills all scripts, and those that begin later, because the store is closing.
+    pub fn stop(&self) {
+        self.is_stopped.store(true, Ordering::Relaxed);
+        self.entries.lock().iter_mut().for_each(|entry| entry.cancel(OwnError::Stopped));
     }
 
     /// The function that has run longest.
     pub(super) fn function(&self) -> Option<RunningFunction> {
-        self.0.lock().iter().find_map(|entry| entry.function.clone())
+        self.entries.lock().iter().find_map(|entry| entry.function.clone())
     }
 
     /// Kills the longest-running script of this kind.
     pub(super) fn kill(&self, kind: Kind) -> Kill {
-        let mut entries = self.0.lock();
+        let mut entries = self.entries.lock();
         let mut alive = entries.iter_mut().filter(|entry| !entry.killed).peekable();
         let Some(first) = alive.peek().map(|entry| entry.kind) else { return Kill::Idle };
         let Some(entry) = alive.find(|entry| entry.kind == kind) else { return Kill::Other(first) };
@@ -100,7 +147,7 @@ impl Running {
 
     /// The kind of a script that has been running for at least `threshold`.
     pub(super) fn busy(&self, threshold: Duration) -> Option<Kind> {
-        let entries = self.0.lock();
+        let entries = self.entries.lock();
         let first = entries.first()?;
         (time::since(first.started) >= threshold).then_some(first.kind)
     }
@@ -122,8 +169,17 @@ pub struct Guard<'r> {
     watch: Arc<Watch>,
 }
 
+impl Guard<'_> {
+    /// The reply of a script that has been cancelled.
+    pub fn cancelled(&self) -> Option<OwnError> {
+        let entries = self.running.entries.lock();
+        entries.iter().find(|entry| Arc::ptr_eq(&entry.watch, &self.watch))?.cancelled
+    }
+}
+
 impl Drop for Guard<'_> {
     fn drop(&mut self) {
-        self.running.0.lock().retain(|entry| !Arc::ptr_eq(&entry.watch, &self.watch));
+        self.running.entries.lock().retain(|entry| !Arc::ptr_eq(&entry.watch, &self.watch));
+        self.watch.revive();
     }
 }

@@ -1,5 +1,7 @@
 //! MULTI: the queue of commands for EXEC.
 
+pub mod previews;
+pub mod turns;
 pub mod watches;
 
 use ferric_commands::table::CommandEntry;

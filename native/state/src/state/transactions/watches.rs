@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use ferric_commands::Args;
-use ferric_runtime::random::HashMap;
+use ferric_runtime::random::HashSet;
 
+use super::turns::{Request, Turn, Turns};
+use crate::base::job::Job;
 use crate::base::key_table::KeyTable;
 
 /// The registry's state for a client that watches keys.
@@ -23,6 +25,7 @@ pub struct Watches {
     /// The number of entries; at 0, the common case, changes cost nothing.
     active: AtomicUsize,
     watchers: KeyTable<Vec<Arc<Watcher>>>,
+    pub turns: Turns,
 }
 
 /// The keys that one client watches, until this is dropped.
@@ -30,16 +33,16 @@ pub struct Watch {
     registry: Arc<Watches>,
     watcher: Arc<Watcher>,
     keys: Vec<WatchedKey>,
-    /// Where each is in `keys`.
-    positions: HashMap<(u16, Arc<[u8]>), usize>,
+    known: HashSet<(u16, Arc<[u8]>)>,
+    /// When the first of the watched values expires.
+    expiry_ms: u64,
+    turn: Option<Turn>,
     bytes: usize,
 }
 
 struct WatchedKey {
     db: u16,
     name: Arc<[u8]>,
-    /// The expiry time of the value when the key was watched; 0 if none, or if the key was missing.
-    expiry_ms: u64,
 }
 
 impl Watch {
@@ -49,14 +52,16 @@ impl Watch {
             registry: Arc::clone(registry),
             watcher: Arc::new(Watcher { changed: AtomicBool::new(false), strict }),
             keys: Vec::new(),
-            positions: HashMap::default(),
+            known: HashSet::default(),
+            expiry_ms: u64::MAX,
+            turn: None,
             bytes: 0,
         }
     }
 
     /// Watches a key from now on.
     pub fn add(&mut self, db: u16, name: &[u8]) {
-        if !self.positions.contains_key(&(db, name.into())) {
+        if !self.known.contains(&(db, name.into())) {
             self.add_another(db, name);
         }
     }
@@ -65,10 +70,10 @@ impl Watch {
     pub fn add_another(&mut self, db: u16, name: &[u8]) {
         self.registry.add(db, name, &self.watcher);
         let shared: Arc<[u8]> = name.into();
-        self.positions.insert((db, Arc::clone(&shared)), self.keys.len());
-        self.keys.push(WatchedKey { db, name: shared, expiry_ms: 0 });
+        self.known.insert((db, Arc::clone(&shared)));
+        self.keys.push(WatchedKey { db, name: shared });
         // Each name is here and in the registry.
-        self.bytes += 2 * name.len() + 3 * size_of::<WatchedKey>();
+        self.bytes += 2 * name.len() + 4 * size_of::<WatchedKey>();
     }
 
     /// Memory of the keys, in bytes.
@@ -76,24 +81,39 @@ impl Watch {
         self.bytes
     }
 
-    /// Notes when the value of the key that was added last expires; see [`Watch::set_expiry`].
-    pub fn set_last_expiry(&mut self, expiry_ms: u64) {
-        if let Some(key) = self.keys.last_mut() {
-            key.expiry_ms = expiry_ms;
+    /// Notes when the value of a watched key expires, in Unix milliseconds; 0 for never.
+    pub fn note_expiry(&mut self, expiry_ms: u64) {
+        if expiry_ms != 0 {
+            self.expiry_ms = self.expiry_ms.min(expiry_ms);
         }
     }
 
-    /// Notes when the value of a watched key expires, in Unix milliseconds; 0 for never.
-    pub fn set_expiry(&mut self, db: u16, name: &[u8], expiry_ms: u64) {
-        if let Some(position) = self.positions.get(&(db, name.into())) {
-            self.keys[*position].expiry_ms = expiry_ms;
+    /// Identifies its claim to a turn.
+    pub fn ticket(&self) -> Option<u64> {
+        self.turn.as_ref().map(|turn| turn.ticket)
+    }
+
+    /// Queues for a turn on these keys. Returns the job to wait for, if there is one.
+    pub fn take_turn(&mut self, db: u16, keys: Args<'_>, request: Request) -> Option<Job> {
+        let turns = &self.registry.turns;
+        match &self.turn {
+            None if request.length_ms > 0 || turns.is_taken(db, keys, None) => {
+                self.turn = Some(turns.claim(db, keys, request));
+            }
+            // Waiting for a second turn could deadlock, so it starts again and claims all its keys.
+            Some(own)
+                if own.begun.outcome().is_some() && turns.is_taken(db, keys, Some(own.ticket)) =>
+            {
+                mark([&self.watcher]);
+            }
+            _ => {}
         }
+        self.turn.as_ref().map(|turn| turn.begun.clone()).filter(|job| job.outcome().is_none())
     }
 
     /// Whether a key has changed or expired. The caller must hold the locks of [`Watch::keys`].
     pub fn is_broken(&self, now_ms: u64) -> bool {
-        let expired = |key: &WatchedKey| key.expiry_ms != 0 && now_ms > key.expiry_ms;
-        self.watcher.changed.load(Ordering::Acquire) || self.keys.iter().any(expired)
+        self.watcher.changed.load(Ordering::Acquire) || now_ms > self.expiry_ms
     }
 
     /// The keys, with their databases.
@@ -105,6 +125,7 @@ impl Watch {
 impl Drop for Watch {
     fn drop(&mut self) {
         self.keys.iter().for_each(|key| self.registry.remove(key.db, &key.name, &self.watcher));
+        self.turn.iter().for_each(|turn| self.registry.turns.leave(turn.ticket));
     }
 }
 

@@ -548,7 +548,10 @@ impl Inbound {
 
     pub(super) fn unblock(&mut self, id: u64, with_error: bool) {
         let how = if with_error { WakeReason::Error } else { WakeReason::Timeout };
-        self.server.node.blocked.end(client_id(self.trunk.number, id), how);
+        let client = client_id(self.trunk.number, id);
+        if !self.server.node.blocked.end(client, how) {
+            self.server.node.scripts.running.cancel(client);
+        }
     }
 
     /// Declines the commands that are blocked, so that nothing is popped for a peer that is gone.
@@ -564,8 +567,13 @@ impl Inbound {
 
     pub(super) fn close(&mut self, id: u64) {
         self.adopt(id);
-        if let Some(at) = self.streams.remove(&id).and_then(|stream| stream.timer) {
+        let Some(stream) = self.streams.remove(&id) else { return };
+        if let Some(at) = stream.timer {
             self.timers.remove(&(at, id));
+        }
+        if stream.session.is_none() {
+            stream.client.kill();
+            self.server.node.scripts.running.cancel(stream.client.id);
         }
     }
 

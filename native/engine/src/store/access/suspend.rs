@@ -1,0 +1,60 @@
+//! Keeps a transaction's pending writes without its locks, so that a later one can read them.
+//!
+//! Such writes are never committed: the form of a stored value may change meanwhile, and its deltas
+//! would then no longer fit. So each changed object is kept as a copy. The caller must find out
+//! whether a key has changed, and must expect that a copy's pages have been deleted.
+
+use super::flush_swap::Arrangement;
+use super::pending::Pending;
+use super::pending_memory::PendingMemory;
+use super::transaction::MAX_TENTATIVE_PAUSES;
+use super::{Access, Key};
+use crate::format::error::ReadError;
+
+/// The pending writes of a transaction that has been rolled back.
+#[derive(Default)]
+pub struct Suspended {
+    arrangement: Option<Arrangement>,
+    pending: Pending,
+    bytes: usize,
+    memory: PendingMemory,
+}
+
+impl Access<'_> {
+    /// Gives a transaction that has just begun these writes. It must not be committed.
+    pub fn resume_writes(&mut self, writes: Suspended) {
+        let Some(transaction) = &mut self.transaction else { return };
+        transaction.arrangement = writes.arrangement;
+        transaction.pending = writes.pending;
+        transaction.bytes = writes.bytes;
+        transaction.memory = writes.memory;
+        transaction.patched = Some(Vec::new());
+        transaction.pauses = MAX_TENTATIVE_PAUSES;
+    }
+
+    /// Takes the writes out of a resumed transaction, which then has to be rolled back.
+    ///
+    /// # Errors
+    /// A changed object cannot be copied now.
+    pub fn suspend_writes(&mut self) -> Result<Suspended, ReadError> {
+        while let Some(transaction) = &mut self.transaction {
+            let Some(place) = transaction.patched.as_mut().and_then(Vec::pop) else {
+                return Ok(Suspended {
+                    arrangement: transaction.arrangement.take(),
+                    pending: std::mem::take(&mut transaction.pending),
+                    bytes: transaction.bytes,
+                    memory: std::mem::take(&mut transaction.memory),
+                });
+            };
+            if place < transaction.pending.len()
+                && transaction.pending.at(place).has_unapplied_deltas()
+            {
+                let Key { space, shard, hash, bytes } = transaction.pending.at(place).key();
+                let bytes = bytes.to_vec();
+                let key = Key { space, shard, hash, bytes: &bytes };
+                self.acquire(&key)?.apply_pending(&key, place)?;
+            }
+        }
+        Ok(Suspended::default())
+    }
+}
