@@ -5,6 +5,7 @@ defmodule FerricStore do
 
   This module has the commands of Redis, whose values are binaries. `FerricStore.Term` has those for
   Elixir terms. Neither needs a server or socket: each command runs in the calling process.
+  `use FerricStore` defines both for one store of your application: see `__using__/1`.
 
   ## Starting a store
 
@@ -116,8 +117,8 @@ defmodule FerricStore do
   ## Timeouts
 
   A call waits for as long as the store needs. Every function accepts `timeout: milliseconds`, after
-  which it returns `{:error, "TIMEOUT …"}`. A write that has timed out may still take effect. A
-  blocking command such as `blpop/3` ends as it does after its own timeout.
+  which it returns `{:error, "TIMEOUT …"}`. A script or another long command is cancelled then,
+  but a write that already waits for the disk may still take effect. A blocking command such as `blpop/3` ends as it does after its own timeout.
 
   A result that you could not get again is never dropped. Once a write that returns more than `:ok`,
   such as `lpop/2` or `incr/2`, has taken effect, the call waits for the disk even past its timeout.
@@ -158,13 +159,13 @@ defmodule FerricStore do
 
   ## Transactions and pipelines
 
-      iex> FerricStore.transaction(fn ->
-      ...>   case FerricStore.get("stock") do
-      ...>     "0" -> FerricStore.rollback(:sold_out)
-      ...>     _some -> FerricStore.rpush("orders", "order 1")
-      ...>   end
+      iex> FerricStore.transaction(fn tx ->
+      ...>   FerricStore.rpush("orders", "order 1", store: tx)
+      ...>   if FerricStore.decr("stock", store: tx) < 0, do: {:error, :sold_out}, else: :reserved
       ...> end)
-      {:ok, :queued}
+      {:error, :sold_out}
+      iex> FerricStore.llen("orders")
+      0
       iex> FerricStore.pipeline(fn -> for n <- 1..100, do: FerricStore.sadd("numbers", n) end) |> Enum.sum()
       100
 
@@ -229,6 +230,27 @@ defmodule FerricStore do
     Transactions
   }
 
+  @doc """
+  Defines a store's module, like an Ecto repository:
+
+      defmodule Shop.Store do
+        use FerricStore, otp_app: :shop
+      end
+
+      config :shop, Shop.Store, data_dir: "/var/lib/shop"
+
+  `Shop.Store` is then a child for your supervisor, and has this module's functions for that store.
+  `Shop.Store.Term` has those of `FerricStore.Term`. They differ in two ways:
+
+    * An error is `{:error, %FerricStore.Error{}}`, whose `:reason` can be matched.
+    * A list is never a key. Where several keys are allowed, it is a list of them.
+
+  The configuration has the options of `FerricStore.Store.child_spec/1`. The store's name is that of
+  the module, unless `use` has a `:name`. A node of a cluster needs `name: FerricStore`.
+  """
+  defmacro __using__(options),
+    do: FerricStore.Bound.Generator.generate(__CALLER__.module, __families__(), options)
+
   @doc "Returns a child specification. See `FerricStore.Store.child_spec/1` for the options."
   @spec child_spec(keyword()) :: Supervisor.child_spec()
   defdelegate child_spec(options), to: Store
@@ -261,11 +283,12 @@ defmodule FerricStore do
   def command(arguments) when is_list(arguments), do: Embedded.command(arguments, [])
 
   @spec command([Argument.t()], Embedded.target()) :: term() | Embedded.error()
-  @spec command(Store.name(), [Argument.t()]) :: term() | Embedded.error()
+  @spec command(Store.name() | FerricStore.Transaction.t(), [Argument.t()]) ::
+          term() | Embedded.error()
   def command(arguments, options) when is_list(arguments),
     do: Embedded.command(arguments, options)
 
-  def command(store, arguments) when is_atom(store) or is_tuple(store),
+  def command(store, arguments) when is_atom(store) or is_tuple(store) or is_struct(store),
     do: Embedded.command(arguments, store: store)
 
   @doc """

@@ -23,7 +23,7 @@ defmodule FerricStore.Application do
 
   defp start_children do
     :ok = FerricStore.Embedded.Flights.prepare()
-    :ok = FerricStore.Embedded.Turns.prepare()
+    :ok = FerricStore.Embedded.Locks.prepare()
     :ok = FerricStore.Embedded.Sandbox.prepare()
     serves? = Application.get_env(:ferricstore, :serve, false)
     if serves?, do: preload()

@@ -17,7 +17,7 @@ defmodule FerricStore.Cluster do
   use GenServer
   require Logger
   alias FerricStore.Cluster.{ClockSkew, Groups, Membership, Recovery, Report, Split}
-  alias FerricStore.{Native, Store}
+  alias FerricStore.{Advice, Native, Store}
 
   @typedoc "A node's role. It is `:blank` before bootstrap and `:seeking` while no leader is known."
   @type standing :: :blank | :seeking | :follower | :leader
@@ -67,13 +67,22 @@ defmodule FerricStore.Cluster do
 
       {:error, lacking} ->
         if lacking not in ["", said],
-          do: Logger.notice("this node has no cluster yet: #{lacking}")
+          do: Logger.notice("this node has no cluster yet: #{localize(lacking)}")
 
         receive do
           :unwanted -> :cancelled
         after
           0 -> await(node, lacking)
         end
+    end
+  end
+
+  @doc false
+  @spec obstacle() :: String.t()
+  def obstacle do
+    case with(node when node != nil <- __MODULE__.node(), do: Native.cluster_wait(node, 0)) do
+      {:error, lacking} when lacking != "" -> localize(lacking)
+      _none -> "it is starting"
     end
   end
 
@@ -104,29 +113,30 @@ defmodule FerricStore.Cluster do
 
   @doc "Formats `status/0` as text."
   @spec describe(map() | nil) :: String.t()
-  defdelegate describe(status \\ status()), to: Report
+  def describe(status \\ status()), do: localize(Report.describe(status))
 
   @doc """
   Adds a node, `"name@host"` or `"name@host:port"`, that is running with an empty data directory.
   It receives a snapshot, catches up, and then votes.
   """
   @spec add(String.t(), keyword()) :: outcome()
-  defdelegate add(node, options \\ []), to: Membership
+  def add(node, options \\ []), do: advise(options, &Membership.add(node, &1))
 
   @doc "Replaces a member by the node that is running under its name with an empty data directory."
   @spec replace(String.t(), keyword()) :: outcome()
-  defdelegate replace(name, options \\ []), to: Membership
+  def replace(name, options \\ []), do: advise(options, &Membership.replace(name, &1))
 
   @doc "Removes a member, whether it is running or not. A leader first transfers its leadership."
   @spec remove(String.t(), keyword()) :: outcome()
-  defdelegate remove(name, options \\ []), to: Membership
+  def remove(name, options \\ []), do: advise(options, &Membership.remove(name, &1))
 
   @doc """
   Transfers leadership to the named member, or with `nil` to the most up-to-date one. A member whose
   clock differs from both the leader's and the majority's needs `force: true`.
   """
   @spec transfer_leader(String.t() | nil, keyword()) :: outcome()
-  defdelegate transfer_leader(name \\ nil, options \\ []), to: Membership
+  def transfer_leader(name \\ nil, options \\ []),
+    do: advise(options, &Membership.transfer_leader(name, &1))
 
   @doc """
   Ends a rolling upgrade, after which no node can be rolled back. If the nodes of a cluster of
@@ -134,7 +144,7 @@ defmodule FerricStore.Cluster do
   kept. With several groups, it finalizes each of them.
   """
   @spec finalize(keyword()) :: outcome()
-  defdelegate finalize(options \\ []), to: Groups
+  def finalize(options \\ []), do: advise(options, &Groups.finalize(&1))
 
   @doc """
   Gives part of a group's slots to new nodes, each `"name@host"` or `"name@host:port"`, that are
@@ -149,14 +159,14 @@ defmodule FerricStore.Cluster do
       to carry it out. With it, a first split needs `strict/2` to be on
   """
   @spec split([String.t()], keyword()) :: outcome()
-  defdelegate split(nodes, options \\ []), to: Split, as: :run
+  def split(nodes, options \\ []), do: advise(options, &Split.run(nodes, &1))
 
   @doc """
   Lets the listed nodes, which must all be running with empty data directories, form a new cluster
   although `FERRICSTORE_CLUSTER_BOOTSTRAP` is off.
   """
   @spec bootstrap(keyword()) :: outcome()
-  defdelegate bootstrap(options \\ []), to: FerricStore.Cluster.Bootstrap, as: :run
+  def bootstrap(options \\ []), do: advise(options, &FerricStore.Cluster.Bootstrap.run(&1))
 
   @doc false
   @spec conditions() :: FerricStore.Cluster.SplitPlan.conditions()
@@ -167,14 +177,15 @@ defmodule FerricStore.Cluster do
 
   @doc "Gives up a split whose new group has not received its slots yet."
   @spec abort_split(keyword()) :: outcome()
-  defdelegate abort_split(options \\ []), to: Split, as: :abort
+  def abort_split(options \\ []), do: advise(options, &Split.abort(&1))
 
   @doc """
   Makes a group without slots of new nodes that are running with empty data directories. The option
   `:confirm` is as for `split/2`.
   """
   @spec add_group([String.t()], keyword()) :: outcome()
-  defdelegate add_group(nodes, options \\ []), to: FerricStore.Cluster.NewGroup, as: :add
+  def add_group(nodes, options \\ []),
+    do: advise(options, &FerricStore.Cluster.NewGroup.add(nodes, &1))
 
   @doc """
   Moves slots, such as `"100-199,5000"`, to the group with this ID. Further options:
@@ -185,29 +196,31 @@ defmodule FerricStore.Cluster do
     * `:dry_run` - only report the plan
   """
   @spec move(String.t(), non_neg_integer(), keyword()) :: outcome()
-  defdelegate move(slots, group, options \\ []), to: FerricStore.Cluster.Move, as: :run
+  def move(slots, group, options \\ []),
+    do: advise(options, &FerricStore.Cluster.Move.run(slots, group, &1))
 
   @doc "Waits for the moves that have begun. The option `:rate` changes their rate."
   @spec await_moves(keyword()) :: outcome()
-  defdelegate await_moves(options \\ []), to: FerricStore.Cluster.Move, as: :await
+  def await_moves(options \\ []), do: advise(options, &FerricStore.Cluster.Move.await(&1))
 
   @doc "Gives up a move that has not handed over its slots yet, even if its source is down."
   @spec abort_move(keyword()) :: outcome()
-  defdelegate abort_move(options \\ []), to: FerricStore.Cluster.Move, as: :abort
+  def abort_move(options \\ []), do: advise(options, &FerricStore.Cluster.Move.abort(&1))
 
   @doc """
   Moves slots until the groups have about as many bytes each, or with `by: :load` as many commands.
   It takes the options of `move/3`.
   """
   @spec rebalance(keyword()) :: outcome()
-  defdelegate rebalance(options \\ []), to: FerricStore.Cluster.Rebalance, as: :run
+  def rebalance(options \\ []), do: advise(options, &FerricStore.Cluster.Rebalance.run(&1))
 
   @doc """
   Moves the slots of a group to the others, and removes it. It takes the options of `move/3`, and
   `force: true` for a group without slots whose nodes are gone.
   """
   @spec remove_group(non_neg_integer(), keyword()) :: outcome()
-  defdelegate remove_group(group, options \\ []), to: FerricStore.Cluster.Rebalance
+  def remove_group(group, options \\ []),
+    do: advise(options, &FerricStore.Cluster.Rebalance.remove_group(group, &1))
 
   @doc """
   Returns the keys, bytes and commands per second of each slot that has any. The first call reads
@@ -215,11 +228,11 @@ defmodule FerricStore.Cluster do
   """
   @spec slot_stats(keyword()) ::
           {:ok, [FerricStore.Cluster.SlotStats.row()]} | {:error, String.t()}
-  defdelegate slot_stats(options \\ []), to: FerricStore.Cluster.SlotStats, as: :rows
+  def slot_stats(options \\ []), do: advise(options, &FerricStore.Cluster.SlotStats.rows(&1))
 
   @doc "Turns the refusal of commands that a split would refuse on or off."
   @spec strict(boolean(), keyword()) :: outcome()
-  defdelegate strict(on?, options \\ []), to: Split
+  def strict(on?, options \\ []), do: advise(options, &Split.strict(on?, &1))
 
   @doc """
   Returns each group's slots, keys, bytes, members and leader, the state of its `:nodes`, and its
@@ -233,21 +246,38 @@ defmodule FerricStore.Cluster do
   group as other nodes, it replaces those with `force: true`, unless one of them is running.
   """
   @spec meet(String.t(), keyword()) :: outcome()
-  defdelegate meet(node, options \\ []), to: FerricStore.Cluster.Meeting
+  def meet(node, options \\ []), do: advise(options, &FerricStore.Cluster.Meeting.meet(node, &1))
 
   @doc """
   Makes this node the only member of a new cluster, after a majority has been lost for good.
   Acknowledged writes can be lost, so it only reports what it would do unless `force: true`.
   """
   @spec recover(keyword()) :: outcome()
-  defdelegate recover(options \\ []), to: Recovery
+  def recover(options \\ []), do: advise(options, &Recovery.recover(&1))
 
   @doc """
   Lets this node count toward a majority although its data directory is a copy, and some voters are
   missing. Acknowledged writes can be lost, so it only reports that unless `force: true`.
   """
   @spec accept_copy(keyword()) :: outcome()
-  defdelegate accept_copy(options \\ []), to: Recovery
+  def accept_copy(options \\ []), do: advise(options, &Recovery.accept_copy(&1))
+
+  # The progress and the error of an operation may name a remedy.
+  defp advise(options, operation) do
+    options =
+      for {name, value} <- options do
+        if name == :progress and is_function(value, 1),
+          do: {name, &value.(localize(&1))},
+          else: {name, value}
+      end
+
+    with {:error, message} <- operation.(options), do: {:error, localize(message)}
+  end
+
+  defp localize(text) do
+    embedded? = Process.whereis(FerricStore.Cluster.Member) != nil
+    if embedded? and is_binary(text), do: Advice.in_elixir(text), else: text
+  end
 
   @impl GenServer
   def init(options) do

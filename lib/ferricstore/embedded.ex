@@ -7,17 +7,17 @@ defmodule FerricStore.Embedded do
   and `FerricStore.Embedded.Session` handles commands that have to wait.
   """
 
-  alias FerricStore.Embedded.{Argument, Deadline, Once, Raw, Scope, Session}
-  alias FerricStore.Store
+  alias FerricStore.Embedded.{Argument, Attempt, Deadline, Once, Raw, Scope}
+  alias FerricStore.{Store, Transaction}
 
   @typedoc """
-  The options that every function accepts: the name of a store, the zero-based number of one of its
-  databases, and how many milliseconds the call may wait. Those that run one command also accept
+  The options that every function accepts: the name of a store or a transaction, the zero-based number
+  of one of its databases, and how many milliseconds the call may wait. Those that run one command also accept
   `:once`, an id under which the call can be retried. `command/2`, the change feed, exports and
   migrations accept `:group`, the ID of one group of a sharded cluster.
   """
   @type target :: [
-          store: Store.name(),
+          store: Store.name() | Transaction.t(),
           db: non_neg_integer(),
           timeout: timeout() | FerricStore.Interval.t(),
           once: Once.option() | nil,
@@ -58,7 +58,7 @@ defmodule FerricStore.Embedded do
     case resolve(target) do
       {store, db, :infinity} ->
         case Store.lookup(store) do
-          :unavailable -> Session.stopped()
+          :unavailable -> Store.unavailable(store)
           entry -> Scope.run(store, entry, db, binaries(arguments))
         end
 
@@ -103,12 +103,13 @@ defmodule FerricStore.Embedded do
   """
   @spec resolve(target()) :: {Store.name(), non_neg_integer(), timeout()}
   def resolve([]), do: Scope.defaults()
-  def resolve(store: store), do: put_elem(Scope.defaults(), 0, store)
+  def resolve(store: store) when is_atom(store), do: put_elem(Scope.defaults(), 0, store)
   def resolve(db: db), do: put_elem(Scope.defaults(), 1, db)
-  def resolve(store: store, db: db), do: {store, db, :infinity}
-  def resolve(db: db, store: store), do: {store, db, :infinity}
+  def resolve(store: store, db: db) when is_atom(store), do: {store, db, :infinity}
+  def resolve(db: db, store: store) when is_atom(store), do: {store, db, :infinity}
 
   def resolve(target) do
+    target = name_store(target, target[:store])
     {store, db, timeout} = Scope.defaults()
     defaults = [store: store, db: db, timeout: timeout]
 
@@ -121,6 +122,17 @@ defmodule FerricStore.Embedded do
 
     {target[:store], target[:db], Deadline.validate!(target[:timeout], :timeout)}
   end
+
+  defp name_store(target, %Transaction{store: store, db: db} = transaction) do
+    Attempt.check_open!(transaction)
+
+    if Keyword.get(target, :db, db) != db,
+      do: raise(ArgumentError, "this transaction can use only database #{db}")
+
+    Keyword.merge(target, store: store, db: db)
+  end
+
+  defp name_store(target, _name), do: target
 
   @doc "Converts the arguments of a command to binaries."
   @spec binaries([Argument.t()]) :: [binary()]

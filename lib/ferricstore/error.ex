@@ -1,6 +1,30 @@
 defmodule FerricStore.Error do
   @moduledoc """
-  Raised by the functions that end in `!` when a command fails. The message is the Redis error.
+  A command has failed. The functions that end in `!` raise this, and those of a module with
+  `use FerricStore` return it as `{:error, exception}`. The message is the Redis error.
+
+  Match on `reason`:
+
+  | Reason | Meaning |
+  |---|---|
+  | `:wrong_type` | The key has another type |
+  | `:not_a_number` | A value or an argument is not the number that the command needs |
+  | `:overflow` | An increment would leave the range of its number |
+  | `:no_such_key`, `:no_script`, `:no_group` | What the command names does not exist |
+  | `:out_of_range` | A list has no such position |
+  | `:exists` | A key or consumer group that the command would create exists |
+  | `:syntax` | The command or its arguments are invalid |
+  | `:undecodable` | A stored term cannot be decoded |
+  | `:locked` | A lock did not become free in time |
+  | `:conflict` | A transaction has given up |
+  | `:id_reused` | The id of `once:` belongs to another call |
+  | `:cross_slot` | The keys have different slots, in a cluster of several groups |
+  | `:timeout` | The `:timeout` has passed, and the call has had no effect |
+  | `:out_of_memory` | A memory or data limit is reached |
+  | `:stopped` | The store is not running |
+  | `:unavailable` | The call has had no effect, and may succeed later: for example, there is no leader |
+  | `:unknown_outcome` | A write may or may not have taken effect. See `unknown_outcome?/1` |
+  | `:other` | Any other error |
 
   `code` is the first word of the message, such as `"WRONGTYPE"`, or `"ERR"` for generic errors.
   If `FerricStore.Term` cannot decode a value, `reply` is the command's whole reply, so that what a
@@ -9,15 +33,47 @@ defmodule FerricStore.Error do
 
   alias FerricStore.Error.Table
 
-  defexception [:message, :code, :reply]
+  defexception [:message, :code, :reason, :reply]
 
-  @type t :: %__MODULE__{message: String.t(), code: String.t(), reply: term()}
+  @type t :: %__MODULE__{message: String.t(), code: String.t(), reason: atom(), reply: term()}
+
+  # By the beginning of the message. Redis's texts do not change.
+  @reasons [
+    wrong_type: ["WRONGTYPE "],
+    not_a_number: ["ERR value is not a", "ERR hash value is not a"],
+    overflow: ["ERR increment or decrement would overflow", "ERR increment would produce NaN"],
+    no_such_key: ["ERR no such key"],
+    no_script: ["NOSCRIPT ", "ERR Function not found"],
+    no_group: ["NOGROUP "],
+    out_of_range: ["ERR index out of range"],
+    exists: ["BUSYKEY ", "BUSYGROUP "],
+    syntax: ["ERR syntax error", "ERR wrong number of arg", "ERR unknown ", "ERR invalid expire"],
+    undecodable: ["ERR the value is not an Erlang term"],
+    locked: ["LOCKED "],
+    cross_slot: ["CROSSSLOT "],
+    timeout: ["TIMEOUT "],
+    out_of_memory: ["OOM "]
+  ]
 
   @impl Exception
   def exception(message) when is_binary(message) do
     [code | _rest] = String.split(message, " ", parts: 2)
     code = if code =~ ~r/^[A-Z]+$/, do: code, else: "ERR"
-    %__MODULE__{message: message, code: code}
+    %__MODULE__{message: message, code: code, reason: reason(message)}
+  end
+
+  defp reason("EXECABORT Transaction discarded because of: " <> cause), do: reason(cause)
+
+  defp reason(message) do
+    known = Enum.find(@reasons, &String.starts_with?(message, elem(&1, 1)))
+
+    case {Table.class(message), Table.name(message), known} do
+      {:unknown_outcome, _name, _known} -> :unknown_outcome
+      {_class, name, _known} when name in [:stopped, :conflict, :id_reused] -> name
+      {_class, _name, {reason, _beginnings}} -> reason
+      {:unavailable, _name, nil} -> :unavailable
+      {:refused, _name, nil} -> :other
+    end
   end
 
   @doc """

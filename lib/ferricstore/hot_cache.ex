@@ -22,7 +22,7 @@ defmodule FerricStore.HotCache do
   alias FerricStore.Embedded.{Argument, Deadline, Scope, Session}
   alias FerricStore.{Embedded, Native, Store}
 
-  @enforce_keys [:tables, :lock, :state, :reads, :half, :prefixes]
+  @enforce_keys [:tables, :lock, :state, :reads, :adapts?, :prefixes]
   defstruct @enforce_keys
 
   @opaque t :: %__MODULE__{
@@ -30,7 +30,7 @@ defmodule FerricStore.HotCache do
             lock: :ets.table(),
             state: :atomics.atomics_ref(),
             reads: :counters.counters_ref(),
-            half: pos_integer(),
+            adapts?: boolean(),
             prefixes: [binary()]
           }
 
@@ -48,9 +48,10 @@ defmodule FerricStore.HotCache do
           bytes: non_neg_integer()
         }
 
-  # Places in `state`: which table is young, and the bytes of each.
+  # Places in `state`: which table is young, the bytes of each, and their limit.
   @young 1
   @bytes {2, 3}
+  @half 4
 
   # Places in `reads`.
   @hits 1
@@ -67,7 +68,10 @@ defmodule FerricStore.HotCache do
   """
   @spec new(options()) :: t()
   def new(options) do
+    adapts? = not Keyword.has_key?(options, :max_bytes)
     options = Keyword.validate!(options, @defaults)
+    state = :atomics.new(4, signed: true)
+    :atomics.put(state, @half, div(options[:max_bytes], 2))
 
     table = fn ->
       :ets.new(__MODULE__, [:set, :public, read_concurrency: true, write_concurrency: true])
@@ -76,11 +80,26 @@ defmodule FerricStore.HotCache do
     %__MODULE__{
       tables: {table.(), table.()},
       lock: :ets.new(__MODULE__, [:set, :public]),
-      state: :atomics.new(3, signed: true),
+      state: state,
       reads: :counters.new(2, [:write_concurrency]),
-      half: div(options[:max_bytes], 2),
+      adapts?: adapts?,
       prefixes: options[:prefixes]
     }
+  end
+
+  @doc "Keeps a cache of the default size within half of the store's current memory budget."
+  @spec fit(t(), non_neg_integer()) :: :ok
+  def fit(%{adapts?: false}, _budget), do: :ok
+
+  def fit(%{state: state} = cache, budget) do
+    limit = min(div(budget, 2), @defaults[:max_bytes])
+    :atomics.put(state, @half, div(limit, 2))
+
+    for _table <- 1..2,
+        :atomics.get(state, elem(@bytes, 0)) + :atomics.get(state, elem(@bytes, 1)) > limit,
+        do: swap(cache, :atomics.get(state, @young))
+
+    :ok
   end
 
   @doc """
@@ -97,7 +116,7 @@ defmodule FerricStore.HotCache do
         case Store.lookup(store) do
           # A transaction has to watch what it reads.
           {handle, _owner, %{cache: cache}} = entry ->
-            if cache != nil and wanted?(wanted?, cache, key) and Scope.current() == nil do
+            if cache != nil and wanted?(wanted?, cache, key) and not Scope.any?() do
               id = {key, kind, database}
 
               with :miss <- find(cache, store, handle, id) do
@@ -110,7 +129,7 @@ defmodule FerricStore.HotCache do
             end
 
           :unavailable ->
-            Session.stopped()
+            Store.unavailable(store)
         end
 
       {_wanted?, {_store, _database, timeout}} ->
@@ -205,7 +224,9 @@ defmodule FerricStore.HotCache do
       young = :atomics.get(cache.state, @young)
       # A key that is part of a larger binary would keep all of that in memory.
       id = put_elem(id, 0, :binary.copy(key))
-      if bytes < div(cache.half, 4), do: insert(cache, young, {id, version, value, bytes})
+
+      if bytes < div(:atomics.get(cache.state, @half), 4),
+        do: insert(cache, young, {id, version, value, bytes})
     end
 
     value
@@ -236,7 +257,7 @@ defmodule FerricStore.HotCache do
   defp reserve(%{state: state} = cache, table, bytes) do
     used = :atomics.get(state, elem(@bytes, table))
 
-    used + bytes <= cache.half and
+    used + bytes <= :atomics.get(state, @half) and
       (:atomics.compare_exchange(state, elem(@bytes, table), used, used + bytes) == :ok or
          reserve(cache, table, bytes))
   end

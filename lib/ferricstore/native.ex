@@ -347,7 +347,7 @@ defmodule FerricStore.Native do
   Starts the threads that serve the clients of the calling process. It gets `:ferric_shutdown` when one of them sends
   `SHUTDOWN`, and `:ferric_network_failed` when one of the threads has failed: then it has to start them anew.
   """
-  @spec network(store()) :: {:ok, network()} | {:error, String.t()}
+  @spec network(store()) :: :ended | {:ok, network()} | {:error, String.t()}
   defnif network(store)
 
   @doc """
@@ -432,7 +432,7 @@ defmodule FerricStore.Native do
   defnif execute_dirty(session, data)
 
   @typedoc "There is nothing to wait for, or there will be the message `{reference, :done}` or `{reference, {:failed, reason}}`."
-  @type news :: :waiting | :done | {:failed, String.t()}
+  @type news :: :waiting | :done | :ended | {:failed, String.t()}
 
   @doc "Has `reference`, an alias of the calling process, told when the command can be called again that was called last."
   @spec await_news(session(), reference()) :: news()
@@ -531,7 +531,7 @@ defmodule FerricStore.Native do
   @spec cancel_wait(session()) :: :ok
   defnif cancel_wait(session)
 
-  @doc "Forgets a client."
+  @doc "Ends a session. It also ends with the process that has opened it, and with its store."
   @spec session_close(session()) :: :ok
   defnif session_close(session)
 
@@ -542,6 +542,25 @@ defmodule FerricStore.Native do
   @doc "As `call/2`, on a dirty scheduler."
   @spec call_dirty(session(), command()) :: {reply :: term(), wait(), next()}
   defnif call_dirty(session, arguments)
+
+  @doc """
+  As `call/2`, on one of the store's workers. The outcome arrives as `{reference, outcome}`. Returns
+  `nil` if the session has ended.
+  """
+  @spec call_long(session(), command(), reference()) :: reference() | nil
+  defnif call_long(session, arguments, reference)
+
+  @doc "Whether such a call is cancelled: it has no effect, and no outcome arrives."
+  @spec cancel_call(reference()) :: boolean()
+  defnif cancel_call(call)
+
+  @doc "Asks the leader to kill the script that it runs for a session."
+  @spec cancel_script(session()) :: :ok
+  defnif cancel_script(session)
+
+  @doc "Has the store closed when the calling process ends."
+  @spec own(store()) :: :ok
+  defnif own(store)
 
   @doc """
   As `call/2`. Also returns how many of the `following` commands were sent to a leader with it. If
@@ -557,6 +576,10 @@ defmodule FerricStore.Native do
   """
   @spec collect_round(session()) :: {[term()], next() | nil}
   defnif collect_round(session)
+
+  @doc "The keys that a command names. An invalid command has none."
+  @spec command_keys([binary()]) :: [binary()]
+  defnif command_keys(arguments)
 
   @doc "Whether a command that `call_ahead/3` has sent can change anything."
   @spec may_write([binary()]) :: boolean()

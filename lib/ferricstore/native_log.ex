@@ -9,7 +9,7 @@ defmodule FerricStore.NativeLog do
 
   use GenServer
   require Logger
-  alias FerricStore.Native
+  alias FerricStore.{Advice, Native}
 
   @doc "Starts forwarding. There is one such process in a virtual machine."
   @spec start_link(term()) :: GenServer.on_start()
@@ -48,8 +48,11 @@ defmodule FerricStore.NativeLog do
 
   defp forward do
     {lines, dropped} = Native.take_log()
-    for {level, line} <- lines, do: Logger.log(level, line)
+    for {level, line} <- lines, do: Logger.log(level, localize(line))
     if dropped > 0, do: Logger.warning("#{dropped} log lines were dropped: the log is too slow")
     :ok
   end
+
+  defp localize("script: " <> _ = users_text), do: users_text
+  defp localize(line), do: Advice.localize(line)
 end

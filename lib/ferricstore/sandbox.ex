@@ -78,7 +78,7 @@ defmodule FerricStore.Sandbox do
   def checkin(store \\ FerricStore), do: Sandbox.release(sandbox(store))
 
   defp sandbox(store) do
-    if Scope.current(),
+    if Scope.any?(),
       do: raise(ArgumentError, "the sandbox cannot change inside a transaction or pipeline")
 
     {_handle, _owner, parts} = Store.entry(store)

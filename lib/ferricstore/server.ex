@@ -267,8 +267,12 @@ defmodule FerricStore.Server do
     case {open_store(state.store), Store.whereis(state.store)} do
       {{handle, owner, _parts}, _process} ->
         with {:ok, network} <- Native.network(handle),
-             {:ok, state} <- listen_everywhere(%{state | handle: handle, network: network}),
-             do: {:ok, %{state | monitor: Process.monitor(owner)}}
+             {:ok, state} <- listen_everywhere(%{state | handle: handle, network: network}) do
+          {:ok, %{state | monitor: Process.monitor(owner)}}
+        else
+          :ended -> attach(state)
+          error -> error
+        end
 
       {nil, nil} ->
         Process.send_after(self(), :look_for_store, @store_poll_interval)

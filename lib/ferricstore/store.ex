@@ -8,7 +8,7 @@ defmodule FerricStore.Store do
 
   use GenServer
   require Logger
-  alias FerricStore.{Cluster, HotCache, Native, Options, Resident, Store, Telemetry}
+  alias FerricStore.{Advice, Cluster, HotCache, Native, Options, Resident, Store, Telemetry}
   alias FerricStore.Store.{Audit, DataDirectory, Messenger, Names}
 
   @typedoc "The name of a store, as given in the `:name` option."
@@ -41,6 +41,10 @@ defmodule FerricStore.Store do
   # How often to look whether the log has failed, in milliseconds: async writers hear of it from nobody else.
   @watch_interval 1_000
 
+  # How long the start of an embedded node, and then each call, waits for it to join its cluster.
+  @join_timeout_ms 5_000
+  @join_poll_ms 20
+
   @doc """
   Returns a child specification with the ID `{FerricStore.Store, name}`.
 
@@ -59,7 +63,8 @@ defmodule FerricStore.Store do
       open with fewer
     * `:max_memory` - the memory budget for the index, log buffers and cached data, in bytes or as a
       size such as `"1gb"`, at least 16 MiB. Defaults to 0: up to 60 % of the machine's memory or
-      cgroup limit. Data beyond the budget is read from disk on demand, and is never deleted
+      cgroup limit. The store takes less while the application needs the memory. Data beyond the
+      budget is read from disk on demand, and is never deleted
     * `:compression` - how compaction compresses values: `:lz4` (default), `:zstd` or `:none`
     * `:merge_rate` - the rate limit of compaction in bytes per second, or 0 for none. Defaults to
       128 MiB
@@ -71,7 +76,7 @@ defmodule FerricStore.Store do
       callers, including this application
     * `:audit` - where to record denied and administrative commands: `:log` or a file path
     * `:cache` - options of the ETS cache (see `FerricStore.get/2`): `:max_bytes`, which defaults to
-      64 MiB, and `:prefixes` of keys that are always read through it
+      half of the memory budget and at most 64 MiB, and `:prefixes` of keys that are always read through it
     * `:telemetry` - whether to emit events for this application's commands. See
       `FerricStore.Telemetry`
     * `:sandbox` - whether tests can check out private databases. See `FerricStore.Sandbox`
@@ -189,8 +194,31 @@ defmodule FerricStore.Store do
   @doc "Same as `entry/1`, but returns `:unavailable` for a store that is expected to open."
   @spec lookup(name()) :: {Native.store(), pid(), parts()} | :unavailable
   def lookup(name) do
-    :persistent_term.get({__MODULE__, name}, nil) || (Names.expected?(name) && :unavailable) ||
+    :persistent_term.get({__MODULE__, name}, nil) || await_joining(name) ||
+      (Names.expected?(name) && :unavailable) ||
       raise ArgumentError, "#{@unknown_name} #{inspect(name)}: has it been started?"
+  end
+
+  defp await_joining(name) do
+    polls = div(FerricStore.Embedded.Deadline.limit(@join_timeout_ms), @join_poll_ms)
+
+    Enum.all?(1..polls//1, fn _ -> joining?(name) and Process.sleep(@join_poll_ms) end)
+    entry_or_nil(name)
+  end
+
+  @doc "Whether this is an embedded node whose start has returned before it had joined its cluster."
+  @spec joining?(name()) :: boolean()
+  def joining?(name) do
+    owner = :persistent_term.get({__MODULE__, name, :joining}, nil)
+    owner != nil and Process.alive?(owner)
+  end
+
+  @doc "The error for a call after `lookup/1` has returned `:unavailable`."
+  @spec unavailable(name()) :: {:error, String.t()}
+  def unavailable(name) do
+    if joining?(name),
+      do: {:error, "CLUSTERDOWN This node has not joined its cluster: #{Cluster.obstacle()}"},
+      else: FerricStore.Error.Table.error(:stopped)
   end
 
   # For a child that may be started before its store, so that a misspelled name is not an error.
@@ -290,15 +318,26 @@ defmodule FerricStore.Store do
     messenger = Messenger.of(state.name)
     state = Map.merge(state, %{handle: nil, messenger: messenger, paused: false, failed: false})
 
-    if state.background do
+    if state.background or joins_later?(state) do
       {:ok, state, {:continue, :open}}
     else
       case open(state) do
         {:ok, state} -> {:ok, state}
-        {:error, {_kind, _message} = reason} -> {:stop, reason}
+        {:error, {kind, message}} -> {:stop, {kind, Advice.localize(message)}}
         {:exit, reason} -> {:stop, reason}
       end
     end
+  end
+
+  defp joins_later?(%{clustered: clustered?, name: name}) do
+    later? = clustered? and Native.cluster_wait(Cluster.node(), @join_timeout_ms) != {:ok, :ok}
+
+    if later? do
+      :persistent_term.put({__MODULE__, name, :joining}, self())
+      Logger.warning("the application starts without its store, which has not joined its cluster")
+    end
+
+    later?
   end
 
   @impl GenServer
@@ -358,6 +397,8 @@ defmodule FerricStore.Store do
 
     figures = Native.stats(state.handle)
     if state.telemetry, do: Telemetry.figures(state.name, figures)
+    {_handle, _owner, %{cache: cache}} = entry(state.name)
+    if cache, do: HotCache.fit(cache, figures.max_memory)
 
     case engine_status(figures) do
       {:failed, _reason} when state.failed ->
@@ -415,8 +456,10 @@ defmodule FerricStore.Store do
          options = engine |> Map.merge(own) |> Map.merge(state.secrets.()),
          {:ok, handle, opener} <- open_engine(options, name),
          :ok <- check_audit(state.audit, opener) do
+      Native.own(handle)
       :persistent_term.put({__MODULE__, name}, {handle, self(), parts(state)})
       :persistent_term.put({__MODULE__, name, :status}, :open)
+      :persistent_term.erase({__MODULE__, name, :joining})
       send(opener, :taken)
       watch()
 
@@ -510,7 +553,7 @@ defmodule FerricStore.Store do
     with {:warning, text} <- DataDirectory.look(directory), do: Logger.warning(text)
   end
 
-  # A predecessor that was killed could not close its store, and the name still holds it and the directory's lock.
+  # The store of a predecessor that was killed may still be closing, and holds the directory's lock.
   defp close_leftover(name) do
     with {opening, opener} <- :persistent_term.get({__MODULE__, name, :opening}, nil) do
       monitor = Process.monitor(opener)

@@ -28,8 +28,9 @@ defmodule FerricStore.Term do
   `:reply` has the bytes.
   """
 
+  use FerricStore.Embedded.Family, group: "Elixir terms"
   alias FerricStore.{Embedded, Error}
-  alias FerricStore.Embedded.{Argument, Optimistic, Terms}
+  alias FerricStore.Embedded.{Argument, Once, Optimistic, Scope, Terms}
   alias FerricStore.Term.Codec
 
   @type key :: Argument.key()
@@ -52,7 +53,7 @@ defmodule FerricStore.Term do
       "1"
   """
   @spec encode(term()) :: binary()
-  defdelegate encode(term), to: Codec, as: :member
+  def encode(term), do: Codec.member(term)
 
   @doc """
   Returns the term of a stored value, or of a composite key. `:store` names the store whose
@@ -161,9 +162,14 @@ defmodule FerricStore.Term do
 
   @doc """
   Atomically replaces the term by what `fun` makes of it, and returns the new one. If the key does
-  not exist, stores `default` without calling `fun`, as `Map.update/4` does. The TTL is preserved.
+  not exist, stores `default` without calling `fun`, as `Map.update/4` does.
 
-  `fun` runs in a transaction, and so runs again if another client writes the key meanwhile.
+  The TTL is preserved, unless `:ex`, `:px`, `:exat` or `:pxat` sets a new one. With `once: id`, the
+  update takes effect at most once, and a retry returns the first result.
+
+  `fun` runs again if another client writes the key meanwhile. Its own calls to the same store and
+  database are committed with the update, and its writes there return `:queued`. To change several
+  keys, prefer `FerricStore.transaction/2`.
 
       iex> for _ <- 1..2, do: FerricStore.Term.update("seen", [:first], &[:next | &1])
       [[:first], [:next, :first]]
@@ -207,20 +213,30 @@ defmodule FerricStore.Term do
   defp change(key, missing, options, decide) do
     key = bytes(key)
 
+    {expiry, target} = Argument.options(Terms.without_trust(options), [:ex, :px, :exat, :pxat])
+    {once, target} = Keyword.pop(target, :once)
+
     step = fn bytes ->
       {result, action} = decide.(if bytes, do: Codec.decode(bytes, :term, options), else: missing)
-      {{:returned, result}, commands(key, action)}
+      {{:returned, result}, commands(key, action, expiry)}
     end
 
-    options
-    |> Terms.without_trust()
-    |> Embedded.at(&Optimistic.update(&1, ["GET", key], step))
-    |> Error.untag!()
+    target |> Embedded.at(&apply_change(&1, key, step, once)) |> Error.untag!()
   end
 
-  defp commands(key, {:put, term}), do: [["SET", key, Codec.value(term), "KEEPTTL"]]
-  defp commands(key, :delete), do: [["DEL", key]]
-  defp commands(_key, :keep), do: []
+  defp apply_change(site, key, step, nil), do: Optimistic.update(site, ["GET", key], step)
+
+  defp apply_change(site, key, step, once) do
+    Scope.refuse_in_transaction!("once: on an update")
+    # An error must not be stored as the result.
+    body = fn -> site |> Optimistic.step(["GET", key], step) |> Error.unwrap() end
+    with {:ok, result} <- Once.transaction(site, :queued, once, body, key), do: result
+  end
+
+  defp commands(key, {:put, term}, []), do: commands(key, {:put, term}, ["KEEPTTL"])
+  defp commands(key, {:put, term}, expiry), do: [["SET", key, Codec.value(term) | expiry]]
+  defp commands(key, :delete, _expiry), do: [["DEL", key]]
+  defp commands(_key, :keep, _expiry), do: []
 
   @doc "Same as `FerricStore.mget/2`, for terms."
   @spec mget([key()], keyword()) :: [term()]

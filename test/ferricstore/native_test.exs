@@ -28,7 +28,10 @@ defmodule FerricStore.NativeTest do
     {:ok, session} = Native.session(handle, client)
     assert {"PONG", 0, :read} = Native.call(session, ["PING"])
     assert Native.session_close(session) == :ok
-    assert_raise ArgumentError, fn -> Native.call(session, ["PING"]) end
+
+    assert Native.call(session, ["PING"]) ==
+             {FerricStore.Error.Table.error(:disconnected), 0, :close}
+
     assert Native.session_close(session) == :ok
   end
 
@@ -55,14 +58,15 @@ defmodule FerricStore.NativeTest do
           all_keys: ["KEYS", "*"],
           subsequence: ["LCS", "left", "right"]
         ] do
-      test "leaves a long command to a dirty one: #{name}", %{store: store} do
+      test "leaves a long command to a worker: #{name}", %{store: store} do
         command = unquote(command)
         task = Task.async(fn -> receive(do: (:go -> FerricStore.command!(store, command))) end)
-        :erlang.trace(task.pid, true, [:running, :scheduler_id])
+        :erlang.trace(task.pid, true, [:receive, :running, :scheduler_id])
         send(task.pid, :go)
         await(task)
+        assert_receive {:trace, _pid, :receive, {_reference, {_reply, _wait, :read}}, _scheduler}
         # The emulator gives dirty schedulers the number 0.
-        assert_receive {:trace, _pid, :in, {:ferricstore_nif, :call_dirty, 2}, 0}
+        refute_received {:trace, _pid, :in, {:ferricstore_nif, _function, 2}, 0}
       end
     end
   end

@@ -25,9 +25,10 @@ defmodule FerricStore.Cluster.Member do
     * `:reminder_dir` - a directory outside the data's volume, where a node of one of several groups
       notes its group, so that it notices when its data is missing
 
-  The nodes need no Erlang distribution. A new cluster starts once all of its nodes are running, and
-  `start_link` waits for that unless the store has `background: true`. A VM can run one node, and
-  its store has the default name. When it is stopped, it transfers its leadership first.
+  The nodes need no Erlang distribution. A new cluster starts once all of its nodes are running.
+  `start_link` waits five seconds for that, and then returns while the node keeps trying. Until it
+  has joined, calls return an error that says why, and `FerricStore.Store.await/2` waits. A VM can run
+  one node, and its store has the default name. When it is stopped, it transfers its leadership first.
   """
 
   use Supervisor
@@ -35,6 +36,8 @@ defmodule FerricStore.Cluster.Member do
   alias FerricStore.Store.Names
 
   @defaults [clients: "", election_ms: 1_000, read_index: false, bootstrap: true]
+
+  @leave_timeout_ms 15_000
 
   @types [
     name: :string,
@@ -48,28 +51,14 @@ defmodule FerricStore.Cluster.Member do
     reminder_dir: {:optional, :path}
   ]
 
-  defmodule HandOver do
-    @moduledoc false
-    # Starts after the store, so that it stops before it.
-    use GenServer, shutdown: 15_000
-
-    @spec start_link(term()) :: GenServer.on_start()
-    def start_link(_options), do: GenServer.start_link(__MODULE__, nil)
-
-    @impl GenServer
-    def init(nil) do
-      Process.flag(:trap_exit, true)
-      {:ok, nil}
-    end
-
-    @impl GenServer
-    def terminate(_reason, nil), do: if(Store.open?(FerricStore), do: Cluster.hand_over())
-  end
-
   @doc "Starts the node and its store. Raises `ArgumentError` if an option is invalid."
   @spec start_link(keyword(), keyword()) :: Supervisor.on_start()
   def start_link(cluster, store) do
-    check!(Keyword.get(store, :name, FerricStore) == FerricStore, "needs the default store name")
+    check!(
+      Keyword.get(store, :name, FerricStore) == FerricStore,
+      "needs the default store name; with `use FerricStore`, add `name: FerricStore` there"
+    )
+
     check!(store[:data_dir] not in [nil, :memory], "needs a :data_dir on disk")
     node = node_options(cluster)
 
@@ -112,7 +101,7 @@ defmodule FerricStore.Cluster.Member do
       %{id: Cluster, start: {__MODULE__, :start_node, [node]}},
       {Cluster.Supervisor, []},
       {Store, store.()},
-      HandOver
+      {Store.BeforeClose, {{__MODULE__, :leave, []}, @leave_timeout_ms}}
     ]
 
     Supervisor.init(children, strategy: :rest_for_one)
@@ -121,6 +110,10 @@ defmodule FerricStore.Cluster.Member do
   @doc false
   @spec start_node((() -> keyword())) :: GenServer.on_start()
   def start_node(options), do: Cluster.start_link(options.())
+
+  @doc false
+  @spec leave() :: boolean()
+  def leave, do: Store.open?(FerricStore) and Cluster.hand_over()
 
   defp node_options(options) do
     check!(Keyword.keyword?(options), "must be a keyword list")

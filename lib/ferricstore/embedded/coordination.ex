@@ -183,7 +183,7 @@ defmodule FerricStore.Embedded.Coordination do
   end
 
   defp swap(site, key, nil, new) do
-    if Scope.transaction?(),
+    if Scope.transaction?(site),
       do: replace(site, ["EXISTS", key], 0, new),
       else: site |> Scope.run(["SETNX", key, new]) |> Embedded.truth()
   end
@@ -207,7 +207,7 @@ defmodule FerricStore.Embedded.Coordination do
   defp script(site, source, key, arguments) do
     command = Embedded.binaries(["EVAL", source, 1, key | arguments])
 
-    case if(Scope.transaction?(), do: :unavailable, else: Scope.run(site, command)) do
+    case if(Scope.transaction?(site), do: :unavailable, else: Scope.run(site, command)) do
       {:error, "ERR unknown command" <> _} -> :unavailable
       reply -> if Table.name(reply) == :scripting_off, do: :unavailable, else: reply
     end

@@ -49,20 +49,46 @@ defmodule FerricStore.Embedded.Family do
 
   @doc "Defines the functions of these families in the calling module."
   defmacro offer(families) do
-    for family <- Macro.expand(families, __CALLER__) do
-      family = Macro.expand(family, __CALLER__)
-      {group, functions} = family.__family__()
-      for function <- functions, do: define(family, group, function, own?(functions, function))
+    families = Enum.map(Macro.expand(families, __CALLER__), &Macro.expand(&1, __CALLER__))
+
+    definitions =
+      for family <- families, {group, functions} = family.__family__(), function <- functions do
+        define(family, group, function, raising_variant?(functions, function))
+      end
+
+    quote do
+      unquote(definitions)
+
+      @doc false
+      @spec __families__() :: [module()]
+      def __families__, do: unquote(families)
     end
   end
 
-  defp own?(functions, {name, parameters, _text, _specs}) do
-    Enum.any?(functions, fn {other, others, _text, _specs} ->
-      other == :"#{name}!" and length(others) == length(parameters)
-    end)
+  @doc "Whether a function can return an error, and its family has no variant that raises it."
+  @spec raising_variant?([function_note()], function_note()) :: boolean()
+  def raising_variant?(functions, {name, parameters, _text, specs}) do
+    Enum.any?(specs, &may_fail?/1) and
+      not Enum.any?(functions, fn {other, others, _text, _specs} ->
+        other == :"#{name}!" and length(others) == length(parameters)
+      end)
   end
 
-  defp define(family, group, {name, parameters, text, specs}, own_variant?) do
+  @doc "Whether a parameter takes a key, a list of them, pairs that begin with one, or none."
+  @spec keys_in([Macro.t()], non_neg_integer()) :: :key | :keys | :pairs | nil
+  def keys_in(specs, index) do
+    kinds =
+      for spec <- specs, type = Enum.at(parameters(spec), index), kind <- kinds(type), do: kind
+
+    cond do
+      Enum.any?(kinds, &(is_list(&1) and Enum.any?(&1, fn kind -> key?(kind) end))) -> :keys
+      Enum.any?(kinds, &key?/1) -> :key
+      Enum.any?(for {_type, _meta, [{first, _}]} <- kinds, do: key?(first)) -> :pairs
+      true -> nil
+    end
+  end
+
+  defp define(family, group, {name, parameters, text, specs}, raising?) do
     raising = :"#{name}!"
     variables = parameters |> Enum.map(&variable/1) |> Enum.with_index(&argument(&1, &2, specs))
     arity = length(parameters)
@@ -76,7 +102,7 @@ defmodule FerricStore.Embedded.Family do
         def unquote(name)(unquote_splicing(parameters)), do: unquote(plain)
       end
 
-    if not own_variant? and Enum.any?(specs, &may_fail?/1) do
+    if raising? do
       second =
         quote do
           @doc unquote("Same as `#{name}/#{arity}`, but raises `FerricStore.Error` on error.")
@@ -101,25 +127,19 @@ defmodule FerricStore.Embedded.Family do
     named == name and arity in least..most
   end
 
-  defp variable({:\\, _, [variable, _default]}), do: variable
-  defp variable(variable), do: variable
+  @doc "A parameter without its default."
+  @spec variable(Macro.t()) :: Macro.t()
+  def variable({:\\, _, [variable, _default]}), do: variable
+  def variable(variable), do: variable
 
   defp argument({:options, _meta, _context} = variable, _index, _specs),
     do: quote(do: FerricStore.Embedded.Argument.options!(unquote(variable)))
 
   defp argument(variable, index, specs) do
-    kinds =
-      for spec <- specs, type = Enum.at(parameters(spec), index), kind <- kinds(type), do: kind
-
-    cond do
-      Enum.any?(kinds, &(is_list(&1) and Enum.any?(&1, fn kind -> key?(kind) end))) ->
-        quote do: FerricStore.Embedded.Argument.keys(unquote(variable))
-
-      Enum.any?(kinds, &key?/1) ->
-        quote do: FerricStore.Embedded.Argument.key(unquote(variable))
-
-      true ->
-        variable
+    case keys_in(specs, index) do
+      :keys -> quote do: FerricStore.Embedded.Argument.keys(unquote(variable))
+      :key -> quote do: FerricStore.Embedded.Argument.key(unquote(variable))
+      _other -> variable
     end
   end
 
@@ -152,9 +172,11 @@ defmodule FerricStore.Embedded.Family do
   defp may_fail?({:when, _, [spec, _]}), do: may_fail?(spec)
   defp may_fail?({:"::", _, [_head, result]}), do: Enum.any?(kinds(result), &error?/1)
 
-  defp sure({:when, meta, [spec, types]}, name), do: {:when, meta, [sure(spec, name), types]}
+  @doc "The type of the raising variant, which has this name."
+  @spec sure(Macro.t(), atom()) :: Macro.t()
+  def sure({:when, meta, [spec, types]}, name), do: {:when, meta, [sure(spec, name), types]}
 
-  defp sure({:"::", meta, [{_name, head, parameters}, result]}, name) do
+  def sure({:"::", meta, [{_name, head, parameters}, result]}, name) do
     kinds = Enum.reject(kinds(result), &error?/1)
     {:"::", meta, [{name, head, parameters}, Enum.reduce(kinds, &{:|, [], [&2, &1]})]}
   end

@@ -4,7 +4,8 @@ defmodule FerricStore.Embedded.Locks do
 
   A lock is a key with a TTL and a value that is unique to its holder, which is also how Redis
   clients lock. Only the monitoring is local: each holder has a guard process, which deletes the key
-  when the holder is done or dies.
+  when the holder is done or dies. Guards belong to this application, so they outlive the holder's,
+  and a store waits for them before it closes.
   """
 
   alias FerricStore.Embedded.{Deadline, Optimistic, Scope, Session}
@@ -20,6 +21,29 @@ defmodule FerricStore.Embedded.Locks do
 
   # Milliseconds between two attempts, at most.
   @longest_pause 50
+
+  @doc "Creates the table of guards, which lives as long as the calling process."
+  @spec prepare() :: :ok
+  def prepare do
+    :ets.new(__MODULE__, [:set, :named_table, :public, write_concurrency: true])
+    :ets.insert(__MODULE__, {:group_leader, nil, Process.group_leader()})
+    :ok
+  end
+
+  @doc "Releases the locks on a store that is about to close, unless their holders may go on."
+  @spec release_abandoned(Store.name()) :: :ok
+  def release_abandoned(store) do
+    entries = if :ets.whereis(__MODULE__) == :undefined, do: [], else: :ets.tab2list(__MODULE__)
+
+    for({guard, ^store} <- entries, do: ask(guard, :closing))
+    |> Enum.each(&Session.await(&1, :infinity))
+  end
+
+  defp ask(guard, request) do
+    reference = :erlang.monitor(:process, guard, alias: :demonitor)
+    send(guard, {request, reference})
+    reference
+  end
 
   @doc """
   Takes a lock for `ttl` milliseconds, waiting for at most `wait`. The value of a `:fenced` lock is
@@ -90,6 +114,8 @@ defmodule FerricStore.Embedded.Locks do
   defp take(site, place, key, value, {_kind, ttl} = lease) do
     holder = self()
     lock = %{guard: spawn(fn -> guard(holder, site, key, value, lease) end), value: value}
+    Process.group_leader(lock.guard, :ets.lookup_element(__MODULE__, :group_leader, 3))
+    :ets.insert(__MODULE__, {lock.guard, site.store})
     set = ["SET", key, value, "PX", Integer.to_string(ttl)]
 
     # Even in a pipeline, the holder may act only once the lock is durable.
@@ -153,21 +179,52 @@ defmodule FerricStore.Embedded.Locks do
     renew = fn -> change(site, key, value, ["PEXPIRE", key, Integer.to_string(ttl)]) end
     interval = if kind == :renewed, do: div(ttl, 5), else: :infinity
 
+    Process.monitor(holder)
+    gone? = hold(fn -> abandoned?(holder, site) end, delete, renew, interval)
+
     # The store may be restarting. After one more TTL, the lock is left to expire.
-    unless hold(Process.monitor(holder), delete, renew, interval),
-      do: poll(fn -> delete.() || nil end, now() + ttl, @longest_pause)
+    unless gone? do
+      retry = fn -> tap(delete.() || nil, fn _ -> answer_closing() end) end
+      poll(retry, now() + ttl, @longest_pause)
+    end
+  after
+    :ets.delete(__MODULE__, self())
+  end
+
+  defp answer_closing do
+    receive do
+      {:closing, reference} -> send(reference, {reference, :done})
+    after
+      0 -> :ok
+    end
+  end
+
+  # A holder that runs until the VM halts has no successor before then, except on another node.
+  defp abandoned?(holder, site) do
+    not Process.alive?(holder) or
+      (not site.parts.clustered and match?({:stopping, _}, :init.get_status()))
   end
 
   # Returns whether the lock is known to be gone.
-  defp hold(monitor, delete, renew, interval) do
+  defp hold(abandoned?, delete, renew, interval) do
     receive do
-      :cancel -> true
-      {:release, reference} -> tap(delete.(), fn _ -> send(reference, {reference, :done}) end)
-      {:DOWN, ^monitor, :process, _pid, _reason} -> delete.()
+      :cancel ->
+        true
+
+      {:release, reference} ->
+        tap(delete.(), fn _ -> send(reference, {reference, :done}) end)
+
+      {:DOWN, _monitor, :process, _holder, _reason} ->
+        delete.()
+
+      {:closing, reference} ->
+        gone? = abandoned?.() and delete.()
+        send(reference, {reference, :done})
+        gone? or hold(abandoned?, delete, renew, interval)
     after
       interval ->
         renew.()
-        hold(monitor, delete, renew, interval)
+        hold(abandoned?, delete, renew, interval)
     end
   end
 

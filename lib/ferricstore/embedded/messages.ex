@@ -5,7 +5,7 @@ defmodule FerricStore.Embedded.Messages do
 
   use FerricStore.Embedded.Family, group: "Messages"
   alias FerricStore.{Embedded, Store}
-  alias FerricStore.Embedded.{Argument, Deadline, Sandbox, Scope, Session, Subscriber}
+  alias FerricStore.Embedded.{Argument, Deadline, Sandbox, Scope, Subscriber}
 
   @type error :: Embedded.error()
 
@@ -156,7 +156,7 @@ defmodule FerricStore.Embedded.Messages do
         Deadline.within(timeout, fn -> Subscriber.add(store, subscriptions.(parts, db)) end)
 
       :unavailable ->
-        Session.stopped()
+        Store.unavailable(store)
     end
   end
 

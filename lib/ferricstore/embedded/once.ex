@@ -3,7 +3,7 @@ defmodule FerricStore.Embedded.Once do
   Expresses the `:once` option, and HTTP's `Idempotency-Key`, with the `ONCE` command.
   """
 
-  alias FerricStore.Embedded.{Argument, Optimistic, Sandbox, Scope, Terms}
+  alias FerricStore.Embedded.{Argument, Attempt, Optimistic, Sandbox, Scope, Terms}
   alias FerricStore.Interval
 
   @typedoc "An id, or an id and for how many seconds it is remembered."
@@ -72,27 +72,34 @@ defmodule FerricStore.Embedded.Once do
   @spec run(Scope.site(), option(), command()) :: term()
   def run(site, option, command), do: Scope.run(site, wrap(new(option, site), command))
 
-  @doc "Same as `FerricStore.Embedded.Optimistic.run/2`, but a retry returns the first result."
-  @spec transaction(Scope.site(), option(), (() -> term())) :: term()
-  def transaction(site, option, fun) do
+  @doc """
+  Same as `FerricStore.Embedded.Optimistic.run/3`, but a retry returns the first result. An update
+  gives its `key`, which then identifies the request and chooses the group.
+  """
+  @spec transaction(Scope.site(), Attempt.mode(), option(), (() -> term()), binary() | nil) ::
+          term()
+  def transaction(site, mode, option, fun, key \\ nil) do
     once = new(option, site)
 
     marked = fn ->
-      Optimistic.queue(mark(once, @transaction))
-      tap(fun.(), &Optimistic.queue(["ECHO", Terms.encode(&1)]))
+      Attempt.enqueue(site, identified(&mark/2, once, key))
+      tap(fun.(), &Attempt.enqueue(site, ["ECHO", Terms.encode(&1)]))
     end
 
-    with nil <- stored(site, once) do
+    with nil <- stored(site, once, key) do
       # A concurrent attempt may have committed first, or have caused this one's rollback.
-      case Optimistic.run(site, marked) do
+      case Optimistic.run(site, mode, marked) do
         {:error, _message} = error -> error
-        outcome -> stored(site, once) || outcome
+        outcome -> stored(site, once, key) || outcome
       end
     end
   end
 
-  defp stored(site, once) do
-    with replies when is_list(replies) <- Scope.run(site, lookup(once, @transaction)),
+  defp identified(command, once, nil), do: command.(once, @transaction)
+  defp identified(command, once, key), do: command.(once, digest(key)) ++ ["KEY", key]
+
+  defp stored(site, once, key) do
+    with replies when is_list(replies) <- Scope.run(site, identified(&lookup/2, once, key)),
          do:
            Enum.find(replies, &match?({:error, _}, &1)) ||
              Terms.decode(List.last(replies), store: site.store)

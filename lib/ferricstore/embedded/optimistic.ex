@@ -3,11 +3,13 @@ defmodule FerricStore.Embedded.Optimistic do
   Optimistic concurrency control with `WATCH`, `MULTI` and `EXEC`.
 
   Transactions, locks and `FerricStore.fetch/3` are built on this. The store detects all conflicts,
-  so the guarantees hold against every client, not only against this VM's processes.
+  so the guarantees hold against every client, not only against this VM's processes. After a
+  conflict, a transaction waits for its turn on its keys, in a queue that all nodes share.
   """
 
-  alias FerricStore.Embedded.{CommandKind, Deadline, Scope, Session, Turns}
+  alias FerricStore.Embedded.{Attempt, Deadline, Scope, Session}
   alias FerricStore.Error.Table
+  alias FerricStore.{Error, Native}
 
   @type error :: {:error, String.t()}
   @type command :: [binary(), ...]
@@ -15,36 +17,28 @@ defmodule FerricStore.Embedded.Optimistic do
   @typedoc "Given the reply to a read, returns a result and the commands that are to follow it."
   @type decide :: (term() -> {result :: term(), [command()]})
 
-  # In the process dictionary: the current attempt's queued commands and remembered terms, last
-  # first, the keys that it has read, and the error that has doomed it.
-  @queue :ferric_queue
-  @read :ferric_read
-  @failure :ferric_failure
-
   @attempts 100
 
   @scripted ~w(EVAL EVALSHA EVAL_RO EVALSHA_RO FCALL FCALL_RO FUNCTION SCRIPT)
 
-  # After so many conflicts, a transaction claims its keys.
-  @claim_after 3
+  # After so many conflicts, other writes wait for a transaction. Its own writes have results, so it
+  # could otherwise never add to a busy queue. If that does not help, they should not wait any more.
+  @exclusive_after 2..9
+
+  # The range of the random pause before an attempt doubles up to this.
+  @longest_pause_ms 128
 
   @doc """
   Runs `fun` as a transaction. Inside another one, a rollback undoes only its own writes. The error
   of a rollback is tagged `:returned`.
   """
-  @spec run(Scope.site(), (() -> result)) ::
+  @spec run(Scope.site(), Attempt.mode(), (() -> result)) ::
           {:ok, result} | {:returned, {:error, term()}} | error()
         when result: term()
-  def run(site, fun) do
-    if Scope.transaction?() do
-      savepoint(fun)
-    else
-      try do
-        retry(site, fun, 1)
-      after
-        Turns.release()
-      end
-    end
+  def run(site, mode, fun) do
+    if Scope.transaction?(site),
+      do: savepoint(site, fun),
+      else: retry(site, mode, fun, %{conflicts: 0, keys: [], claim_ms: 0})
   end
 
   @doc "Aborts the innermost transaction."
@@ -56,18 +50,19 @@ defmodule FerricStore.Embedded.Optimistic do
   enclosing transaction if there is one.
   """
   @spec update(Scope.site(), command(), decide()) :: term() | error()
-  def update(site, [_name, key] = read, decide) do
+  def update(site, read, decide) do
+    with {:ok, result} <- run(site, :queued, fn -> step(site, read, decide) end), do: result
+  end
+
+  @doc "Same as `update/3`, for a caller that has opened the transaction."
+  @spec step(Scope.site(), command(), decide()) :: term() | error()
+  def step(site, [_name, key] = read, decide) do
     if last_write(site, key), do: refuse_own_write!(key)
 
-    step = fn ->
-      with reply when not is_tuple(reply) <- Scope.run(site, read) do
-        {result, commands} = decide.(reply)
-        Enum.each(commands, &Scope.run(site, &1))
-        result
-      end
+    with reply when not is_tuple(reply) <- Scope.run(site, read) do
+      {result, commands} = decide.(reply)
+      commands |> Enum.map(&Scope.run(site, &1)) |> Enum.find(result, &match?({:error, _}, &1))
     end
-
-    with {:ok, result} <- run(site, step), do: result
   end
 
   @doc "Raises because the result of a call would depend on a queued write of `key`."
@@ -77,34 +72,27 @@ defmodule FerricStore.Embedded.Optimistic do
           "this transaction has already written #{inspect(key)}, and cannot read its own writes"
   end
 
-  @doc "Adds a command to the enclosing transaction, even one that would run at once."
-  @spec queue(command()) :: :queued
-  def queue(command), do: enqueue(command)
-
-  @doc "Records the term that the last queued command stores at `key`."
-  @spec remember(binary(), term()) :: :queued
-  def remember(key, term), do: enqueue({key, term})
-
   @doc """
-  What the enclosing transaction, if any, has last queued for `key`: a term that `remember/2` has
+  The enclosing transaction's last write of `key` that its reads do not see: a term that has been
   recorded, another command that may change it, or nothing.
   """
   @spec last_write(Scope.site(), binary()) :: {:ok, term()} | :unknown | nil
   def last_write(site, key) do
-    Enum.find_value(Process.get(@queue, []), fn
+    unseen =
+      case Attempt.get(site) do
+        %{mode: :queued, queue: queue} -> queue
+        _none_or_previewed -> []
+      end
+
+    Enum.find_value(unseen, fn
       {remembered, term} ->
         if remembered == key, do: {:ok, term}
 
       [name | arguments] = command ->
         if String.upcase(name, :ascii) in ~w(FLUSHDB FLUSHALL SWAPDB) or
-             (key in arguments and names?(site, command, key)),
+             (key in arguments and key in Native.command_keys(command)),
            do: :unknown
     end)
-  end
-
-  defp names?(site, command, key) do
-    keys = Scope.run(site, ["COMMAND", "GETKEYS" | command])
-    is_list(keys) and key in keys
   end
 
   @doc """
@@ -161,18 +149,18 @@ defmodule FerricStore.Embedded.Optimistic do
   @spec check_scripting(Scope.site(), [command()]) :: :ok | error()
   def check_scripting(site, commands) do
     if Enum.any?(commands, &(String.upcase(hd(&1), :ascii) in @scripted)),
-      do: with({:ok, place} <- Scope.place(site, :shared), do: scripting(place)),
+      do: with({:ok, place} <- Scope.place(site, :shared), do: Attempt.check_scripting(place)),
       else: :ok
   end
 
-  defp savepoint(fun) do
-    queue = Process.get(@queue)
+  defp savepoint(site, fun) do
+    earlier = Attempt.get(site)
 
     try do
       {:ok, fun.()}
     catch
       kind, reason ->
-        Process.put(@queue, queue)
+        Attempt.rewind(site, earlier)
 
         case {kind, reason} do
           {:throw, {__MODULE__, reason}} -> {:returned, {:error, reason}}
@@ -181,122 +169,69 @@ defmodule FerricStore.Embedded.Optimistic do
     end
   end
 
-  defp retry(site, fun, number) do
-    case with({:ok, place} <- Scope.place(site, :shared), do: attempt(site, place, fun)) do
-      {:conflict, _keys} when number == @attempts ->
-        {:error, "ERR the transaction conflicted with other writes #{@attempts} times"}
+  defp retry(_site, _mode, _fun, %{conflicts: @attempts}), do: Table.error(:conflict)
 
-      {:conflict, keys} ->
-        Turns.release()
-        Turns.back_off(number)
-        if number >= @claim_after, do: Turns.claim(site, keys)
-        if Deadline.passed?(), do: timed_out(), else: retry(site, fun, number + 1)
-
-      outcome ->
-        outcome
+  defp retry(site, mode, fun, earlier) do
+    with {:ok, place} <- Scope.place(site, :shared),
+         began_ms = System.monotonic_time(:millisecond),
+         {:conflict, keys} <- attempt(site, place, mode, fun, earlier) do
+      claim_ms = 2 * (System.monotonic_time(:millisecond) - began_ms) + 1
+      # A pause may avoid the writes of other clients.
+      range = min(2 ** earlier.conflicts, @longest_pause_ms)
+      Process.sleep(Deadline.limit(:rand.uniform(range) - 1))
+      next = %{conflicts: earlier.conflicts + 1, keys: Enum.uniq(keys), claim_ms: claim_ms}
+      if Deadline.passed?(), do: timed_out(), else: retry(site, mode, fun, next)
     end
   end
 
-  defp attempt(site, place, fun) do
-    Process.put(@queue, [])
+  defp attempt(site, place, mode, fun, earlier) do
+    exclusive? = mode == :previewed and earlier.conflicts in @exclusive_after
 
-    try do
-      Scope.intercept(site, &take(site, place, &1), fn -> savepoint(fun) end)
-    catch
-      kind, reason -> conflict(site, place) || :erlang.raise(kind, reason, __STACKTRACE__)
-    else
-      {:ok, result} -> finish(site, place, result)
-      rollback -> conflict(site, place) || rollback
+    with :ok <- Attempt.watch(place, earlier.keys, earlier.claim_ms, exclusive?) do
+      Attempt.begin(site, mode, earlier.keys)
+
+      outcome =
+        try do
+          Scope.intercept(site, &Attempt.take(site, place, &1), fn -> savepoint(site, fun) end)
+        catch
+          kind, reason -> {:raised, kind, reason, __STACKTRACE__}
+        end
+
+      conclude(site, place, Attempt.finish(site), outcome)
     end
   after
-    Process.delete(@queue)
-    Process.delete(@read)
-    Process.delete(@failure)
     if Session.cached?(place), do: call(place, ["UNWATCH"])
   end
 
-  defp finish(site, place, result) do
-    with nil <- Process.get(@failure) || if(Deadline.passed?(), do: timed_out()),
+  defp conclude(site, place, %{failure: nil} = attempt, {:ok, result}) do
+    with nil <- if(Deadline.passed?(), do: conclude(site, place, attempt, timed_out())),
          {:ok, _place} <- Scope.place(site, :shared) do
-      case commit(place, Process.get(@queue) |> Enum.filter(&is_list/1) |> Enum.reverse()) do
-        nil -> {:conflict, Process.get(@read, [])}
+      case commit(place, attempt.queue |> Enum.filter(&is_list/1) |> Enum.reverse()) do
+        nil -> {:conflict, attempt.keys}
         {:error, _message} = error -> error
         replies -> Enum.find(replies, {:ok, result}, &match?({:error, _message}, &1))
       end
     end
   end
 
-  # A function that gives up may have done so because it read a state that never existed.
-  defp conflict(site, place) do
-    if Session.cached?(place) and watches(site, place) == :broken,
-      do: {:conflict, Process.get(@read, [])}
+  # A function that gives up may have done so because it read a state that never existed. Asking the
+  # leader also ends the turn there.
+  defp conclude(site, place, attempt, outcome) do
+    broken? = Session.cached?(place) and watches(site, place) == :broken
+
+    case {outcome, attempt.failure} do
+      {_outcome, :conflict} -> {:conflict, attempt.keys}
+      {{:ok, _result}, failure} -> failure
+      _other when broken? and attempt.mode == :queued -> {:conflict, attempt.keys}
+      {{:raised, kind, reason, stack}, _failure} -> :erlang.raise(kind, reason, stack)
+      {{:returned, failure}, failure} -> failure
+      {{:returned, {:error, %Error{message: text}}}, {:error, text}} -> {:error, text}
+      {outcome, _failure} -> outcome
+    end
   end
 
   defp timed_out,
     do: {:error, "TIMEOUT the transaction did not commit in time; nothing was written"}
-
-  defp take(site, place, command) do
-    case Process.get(@failure) || CommandKind.of(place, command) do
-      :query -> read(place, command)
-      :read -> with :ok <- fail(watch(site, place, command)), do: read(place, command)
-      :write -> enqueue(command)
-      :script -> with :ok <- fail(check_script(place, command)), do: enqueue(command)
-      error -> fail(error)
-    end
-  end
-
-  defp enqueue(command) do
-    Process.put(@queue, [command | Process.get(@queue)])
-    :queued
-  end
-
-  defp fail(:ok), do: :ok
-  defp fail({:error, _message} = error), do: tap(error, &Process.put(@failure, &1))
-
-  defp watch(site, place, command) do
-    case call(place, ["COMMAND", "GETKEYS" | command]) do
-      [_ | _] = keys ->
-        Turns.yield(site, keys)
-        Process.put(@read, keys ++ Process.get(@read, []))
-        call(place, ["WATCH" | keys])
-
-      {:error, "ERR unknown" <> _} = disabled ->
-        disabled
-
-      {:error, "TIMEOUT" <> _} = error ->
-        error
-
-      # It has no keys, or it is malformed and will say so itself.
-      _none ->
-        :ok
-    end
-  end
-
-  defp read(place, command) do
-    with {:error, "TIMEOUT" <> _} = error <- Scope.reply(place, command), do: fail(error)
-  end
-
-  # EXEC applies the other commands even if one fails, so what is bound to fail is found first.
-  defp check_script(place, [name | rest]) do
-    case {scripting(place), String.upcase(name, :ascii), rest} do
-      {:ok, "EVALSHA", [digest | _]} ->
-        case call(place, ["SCRIPT", "EXISTS", digest]) do
-          [0] -> {:error, "NOSCRIPT No matching script. Please use EVAL."}
-          {:error, "TIMEOUT" <> _} = error -> error
-          _known -> :ok
-        end
-
-      {outcome, _name, _rest} ->
-        outcome
-    end
-  end
-
-  defp scripting(place) do
-    case call(place, ["EVAL", "return 1", "0"]) do
-      {:error, "TIMEOUT" <> _} = error -> error
-      reply -> if Table.name(reply) == :scripting_off, do: reply, else: :ok
-    end
-  end
 
   defp call(place, command), do: place |> Session.call(command) |> elem(0)
 end

@@ -94,7 +94,7 @@ defmodule FerricStore.Embedded.Raw do
     if name != "WATCH", do: Scope.refuse_in_transaction!(name)
     reply = Scope.run(site, arguments, :raw)
 
-    if name == "MULTI" and reply == :ok and Scope.current() != nil,
+    if name == "MULTI" and reply == :ok and Scope.pipeline?(),
       do: Process.put(@opened, Session.cached(site.store, site.handle, site.database, :raw))
 
     reply

@@ -2,9 +2,10 @@ defmodule FerricStore.Embedded.Scope do
   @moduledoc """
   Routes a command according to where it is called: in a transaction, a pipeline or a test sandbox.
 
-  A transaction or pipeline ties the calling process to one database. A transaction also takes over
-  its commands, and a pipeline collects their waits for the disk. The two are independent, so each
-  can contain the other.
+  A transaction takes over the process's commands for its database, and a pipeline collects their
+  waits for the disk. The two are independent, so each can contain the other. A pipeline, and a
+  transaction whose function has no argument, also tie the process to their database: calls need not
+  name it, and cannot name another.
   """
 
   alias FerricStore.Embedded.{Deadline, Sandbox, Session}
@@ -22,18 +23,21 @@ defmodule FerricStore.Embedded.Scope do
           database: non_neg_integer()
         }
 
-  # Keys of the process dictionary: the site of the enclosing transaction or pipeline, the function
-  # that takes a transaction's commands, and the log position that a pipeline has to wait for.
+  # Keys of the process dictionary: the site to which the process is tied, a map from a store and
+  # database to the site of its transaction and the function that takes its commands, and the log
+  # position that a pipeline has to wait for.
   @site :ferric_site
-  @runner :ferric_runner
+  @transactions :ferric_transactions
   @position :ferric_position
+
+  @compile {:inline, any?: 0, transaction?: 0}
 
   @doc "Runs a command in the store that has this entry."
   @spec run(Store.name(), {Native.store(), pid(), Store.parts()}, non_neg_integer(), [binary()]) ::
           term()
   def run(store, {handle, _owner, parts}, db, arguments) do
-    case {:erlang.get(@site), parts} do
-      {:undefined, %{sandbox: nil, telemetry: false}} -> Session.run(store, handle, db, arguments)
+    case {any?(), parts} do
+      {false, %{sandbox: nil, telemetry: false}} -> Session.run(store, handle, db, arguments)
       _other -> at(store, db, &run(&1, arguments))
     end
   end
@@ -44,9 +48,9 @@ defmodule FerricStore.Embedded.Scope do
     Telemetry.command(site, arguments, fn ->
       arguments = Sandbox.confine(site, arguments)
 
-      case Process.get(@runner) do
+      case transaction(site.store, site.db) do
         nil -> with {:ok, place} <- place(site, kind), do: reply(place, arguments)
-        runner -> runner.(arguments)
+        {_site, runner} -> runner.(arguments)
       end
     end)
   end
@@ -57,7 +61,7 @@ defmodule FerricStore.Embedded.Scope do
   """
   @spec run_all(site(), [[binary()]], (() -> Session.kind())) :: [term()]
   def run_all(site, commands, kind \\ fn -> :shared end) do
-    if transaction?() or site.parts.sandbox != nil,
+    if transaction?(site) or site.parts.sandbox != nil,
       do: Enum.map(commands, &run(site, &1, kind.())),
       else: run_ahead(site, commands, kind, [])
   end
@@ -87,7 +91,7 @@ defmodule FerricStore.Embedded.Scope do
   @spec at(Store.name(), non_neg_integer(), (site() -> result)) :: result | {:error, String.t()}
         when result: term()
   def at(store, db, fun) do
-    case Process.get(@site) do
+    case Process.get(@site) || with({site, _runner} <- transaction(store, db), do: site) do
       nil ->
         case Store.lookup(store) do
           {handle, _owner, parts} ->
@@ -95,7 +99,7 @@ defmodule FerricStore.Embedded.Scope do
             fun.(%{store: store, handle: handle, parts: parts, db: db, database: database})
 
           :unavailable ->
-            Session.stopped()
+            Store.unavailable(store)
         end
 
       %{store: ^store, db: ^db} = site ->
@@ -117,13 +121,24 @@ defmodule FerricStore.Embedded.Scope do
     end
   end
 
-  @doc "The site of the enclosing transaction or pipeline, if there is one."
-  @spec current() :: site() | nil
-  def current, do: Process.get(@site)
+  @doc "Whether the calling process is inside a transaction or pipeline."
+  @spec any?() :: boolean()
+  def any?, do: :erlang.get(@site) != :undefined or transaction?()
 
-  @doc "Whether the calling process is inside a transaction."
+  @doc "Whether the calling process is inside a pipeline."
+  @spec pipeline?() :: boolean()
+  def pipeline?, do: Process.get(@position) != nil
+
+  @doc "Whether the calling process is inside a transaction on any store."
   @spec transaction?() :: boolean()
-  def transaction?, do: Process.get(@runner) != nil
+  def transaction?, do: :erlang.get(@transactions) != :undefined
+
+  @doc "Whether it is inside one on this database."
+  @spec transaction?(site() | {Store.name(), non_neg_integer()}) :: boolean()
+  def transaction?({store, db}), do: transaction(store, db) != nil
+  def transaction?(site), do: transaction(site.store, site.db) != nil
+
+  defp transaction(store, db), do: Process.get(@transactions)[{store, db}]
 
   @doc "Raises inside a transaction. For functions whose effects could not be rolled back."
   @spec refuse_in_transaction!(String.t()) :: :ok
@@ -151,9 +166,16 @@ defmodule FerricStore.Embedded.Scope do
     end
   end
 
-  @doc "Hands the commands that `fun` calls to `runner`."
+  @doc "Hands the commands that `fun` calls at this site to `runner`."
   @spec intercept(site(), ([binary()] -> term()), (() -> result)) :: result when result: term()
-  def intercept(site, runner, fun), do: tie(site, fn -> put(@runner, runner, fun) end)
+  def intercept(site, runner, fun) do
+    outer = Process.get(@transactions, %{})
+    put(@transactions, Map.put(outer, {site.store, site.db}, {site, runner}), fun)
+  end
+
+  @doc "Makes a site the default of the calls in `fun`, and the only one that they can use."
+  @spec tie(site(), (() -> result)) :: result when result: term()
+  def tie(site, fun), do: put(@site, site, fun)
 
   @doc """
   Runs `fun` and then waits for the disk once, for all of its commands. The deadline does not end
@@ -178,12 +200,13 @@ defmodule FerricStore.Embedded.Scope do
     result
   end
 
-  defp tie(site, fun), do: if(Process.get(@site), do: fun.(), else: put(@site, site, fun))
-
   defp put(key, value, fun) do
-    Process.put(key, value)
-    fun.()
-  after
-    Process.delete(key)
+    outer = Process.put(key, value)
+
+    try do
+      fun.()
+    after
+      if outer, do: Process.put(key, outer), else: Process.delete(key)
+    end
   end
 end

@@ -3,7 +3,7 @@ defmodule FerricStore.Embedded.Session do
   Runs commands in the calling process: until they are done, whatever they have to wait for.
 
   A process has one session for each store and database that it uses, made when it first needs one and kept in its process
-  dictionary; the engine forgets it when the process ends. Nothing is shared between processes.
+  dictionary. The store ends it when the process ends, or when it closes. Nothing is shared between processes.
 
   What a command waits for is told by a message with a reference that was made for this wait. The emulator looks for it
   only behind the place where the mailbox ended then, so a process with 100,000 messages waits no longer than an empty one.
@@ -34,6 +34,9 @@ defmodule FerricStore.Embedded.Session do
   @socket :ferric_socket
   # The process is within `undoable/1`.
   @undoable :ferric_undoable
+
+  # How often a command is asked again to stop, if it could not when its caller's time was over.
+  @cancel_interval_ms 20
 
   # The last is CLIENT KILL, as a process sees it that traps exits.
   defguardp is_hang_up(message)
@@ -239,7 +242,7 @@ defmodule FerricStore.Embedded.Session do
         place
 
       nil ->
-        # A session with an earlier instance of the store would keep that instance in memory.
+        # A session with an earlier instance of the store is of no further use.
         for {key, {__MODULE__, {^store, _database, old, _session}}} <- Process.get(),
             old != handle,
             do: Process.delete(key)
@@ -302,9 +305,17 @@ defmodule FerricStore.Embedded.Session do
   defp settle({_reply, _position, :again}, place, arguments), do: call(place, arguments)
 
   defp settle({_reply, _position, :dirty}, {_, _, _, session} = place, arguments) do
-    outcome = Native.call_dirty(session, arguments)
-    if match?({_reply, _position, :dirty}, outcome), do: end_if_hung_up(session)
-    settle(outcome, place, arguments)
+    case call_long(place, arguments) do
+      :timeout ->
+        abandon(place)
+
+      :ended ->
+        {ended(place), 0}
+
+      outcome ->
+        if match?({_reply, _position, :dirty}, outcome), do: end_if_hung_up(session)
+        settle(outcome, place, arguments)
+    end
   end
 
   defp settle({_reply, _position, next}, place, arguments) when next in [:busy, :cold, :waiting],
@@ -331,9 +342,37 @@ defmodule FerricStore.Embedded.Session do
     do: {{:error, "ERR an embedded store can be stopped only by its supervisor"}, 0}
 
   defp settle({reply, position, :close}, place, _arguments) do
-    Enum.each(keys_of(place), &Process.delete/1)
+    close(place)
     # Without a reply nothing was run, which must not look like a key that is missing.
     {reply || Table.error(:disconnected), position}
+  end
+
+  defp call_long({store, _database, handle, session}, arguments) do
+    timeout = Deadline.limit(:infinity)
+    reference = :erlang.monitor(:process, Store.owner_of(store, handle))
+    call = Native.call_long(session, arguments, reference)
+    outcome = if call, do: await_worker(call, reference, timeout, :timeout), else: :ended
+    Process.demonitor(reference, [:flush])
+    outcome
+  end
+
+  # A command that has begun to take effect cannot be cancelled, and its reply must not be lost.
+  defp await_worker(call, reference, timeout, reason) do
+    receive do
+      {^reference, outcome} -> outcome
+      {:DOWN, ^reference, _process, _pid, _reason} -> await_worker(call, reference, 0, :ended)
+    after
+      timeout ->
+        if Native.cancel_call(call),
+          do: reason,
+          else: await_worker(call, reference, @cancel_interval_ms, reason)
+    end
+  end
+
+  defp ended({_store, _database, _handle, session} = place) do
+    error = if Native.is_in_doubt(session), do: Table.error(:stopped_in_doubt), else: stopped()
+    close(place)
+    error
   end
 
   # `wait` is `:work` if the store has something to do first, or else how long the command blocks.
@@ -362,8 +401,15 @@ defmodule FerricStore.Embedded.Session do
       :timeout ->
         abandon(place)
 
+      # The store may have ended before it could say that it had handed over an element.
+      _ended when wait != :work ->
+        case Native.call(session, arguments) do
+          {reply, position, :read} when not is_tuple(reply) -> {reply, position}
+          _unanswered -> {ended(place), 0}
+        end
+
       _ended ->
-        {if(Native.is_in_doubt(session), do: Table.error(:stopped_in_doubt), else: stopped()), 0}
+        {ended(place), 0}
     end
   end
 
@@ -382,7 +428,7 @@ defmodule FerricStore.Embedded.Session do
   end
 
   defp collect(place, unanswered, :close) do
-    Enum.each(keys_of(place), &Process.delete/1)
+    close(place)
     fail(unanswered, :leader_changed, :disconnected)
   end
 
@@ -409,6 +455,7 @@ defmodule FerricStore.Embedded.Session do
         fail(unanswered, :leader_timeout, :command_timeout)
 
       _ended ->
+        close(place)
         fail(unanswered, :stopped_in_doubt, :stopped)
     end
   end
@@ -440,8 +487,12 @@ defmodule FerricStore.Embedded.Session do
       {:DOWN, ^reference, _process, _pid, _reason} -> :ended
     after
       timeout ->
-        must_wait? = Native.is_in_doubt(session) and not all_dispensable?(commands)
-        await(reference, if(must_wait?, do: :infinity, else: 0))
+        if Native.is_in_doubt(session) and not all_dispensable?(commands) do
+          Native.cancel_script(session)
+          await_work(session, commands, reference, @cancel_interval_ms)
+        else
+          await(reference, 0)
+        end
     end
   end
 
@@ -515,8 +566,14 @@ defmodule FerricStore.Embedded.Session do
         place
 
       {{:error, message}, _position} ->
-        if String.starts_with?(message, "TIMEOUT"), do: raise(FerricStore.Error, message)
-        raise ArgumentError, "db: #{inspect(database)}: #{message}"
+        close(place)
+
+        cond do
+          # Each of its commands says so.
+          Table.name(message) == :stopped -> place
+          String.starts_with?(message, "TIMEOUT") -> raise FerricStore.Error, message
+          true -> raise ArgumentError, "db: #{inspect(database)}: #{message}"
+        end
     end
   end
 end

@@ -98,7 +98,7 @@ defmodule FerricStore.Embedded.Subscriber do
   def handle_info(:resume, state), do: {:noreply, resume(state)}
   def handle_info(_other, state), do: {:noreply, state}
 
-  # The VM frees a process's session only some time after `stop/1` has returned.
+  # The store may learn of this process's end only after `stop/1` has returned.
   @impl GenServer
   def terminate(_reason, state), do: if(state.place, do: Session.close(state.place))
 
@@ -152,12 +152,13 @@ defmodule FerricStore.Embedded.Subscriber do
 
   defp check(%{place: {store, _database, handle, session}} = state) do
     owner = Store.owner_of(store, handle)
+    {reply, _position, next} = Native.call(session, ["CLIENT", "ID"])
 
     cond do
-      not (is_pid(owner) and Process.alive?(owner)) ->
+      not (is_pid(owner) and Process.alive?(owner)) or reply == Session.stopped() ->
         disconnect(state)
 
-      match?({_reply, _position, :close}, Native.call(session, ["CLIENT", "ID"])) ->
+      next == :close ->
         send(state.subscriber, :ferric_overflow)
         disconnect(state)
 

@@ -9,8 +9,8 @@ defmodule FerricStore.Embedded.Terms do
 
   use FerricStore.Embedded.Family, group: "Elixir terms"
   alias FerricStore.{Embedded, Error, HotCache, Store, Telemetry}
-  alias FerricStore.Embedded.{Argument, Deadline, Flights, Locks, Optimistic, Scope, Session}
-  alias FerricStore.Embedded.Strings
+  alias FerricStore.Embedded.{Argument, Attempt, Deadline, Flights, Locks, Optimistic, Scope}
+  alias FerricStore.Embedded.{Session, Strings}
 
   @type key :: Argument.key()
   @type error :: Embedded.error()
@@ -112,8 +112,7 @@ defmodule FerricStore.Embedded.Terms do
   counts as missing.
 
   If the store refuses the write, as it does at `maxmemory` or on a full disk, its error is returned
-  instead of the result. `fetch!/4` tells such an error from one that `fun` returns. In a
-  transaction, this function raises if another one has already written or deleted the key.
+  instead of the result. `fetch!/4` tells such an error from one that `fun` returns.
 
   `ttl` can also be `:infinity` or `nil` for no expiry, or options for `set/3` such as `[px: 500]`.
   The options are those of `fetch/2`, and:
@@ -217,7 +216,10 @@ defmodule FerricStore.Embedded.Terms do
     end
   end
 
-  defp read_through(key, ttl, fun, options) when is_function(fun, 0) do
+  # Same as `fetch/4`, but the term is tagged `:returned`, unlike an error of the store.
+  @doc false
+  @spec read_through(key(), ttl(), (() -> term()), keyword()) :: {:returned, term()} | error()
+  def read_through(key, ttl, fun, options) when is_function(fun, 0) do
     {keep?, options} = Keyword.pop(options, :cache_if, fn _result -> true end)
 
     unless is_function(keep?, 1),
@@ -249,7 +251,7 @@ defmodule FerricStore.Embedded.Terms do
   end
 
   defp miss(request) do
-    if Scope.transaction?() do
+    if Scope.transaction?(Embedded.place(request.target)) do
       compute_in_transaction(request)
     else
       with {:ok, site, flight} <- Embedded.at(request.target, &board(&1, request)),
@@ -265,7 +267,7 @@ defmodule FerricStore.Embedded.Terms do
     Embedded.at(request.target, fn site ->
       if request.keep?.(result) && Optimistic.last_write(site, request.key) == nil do
         Scope.run(site, set(request, result))
-        Optimistic.remember(request.key, result)
+        Attempt.enqueue(site, {request.key, result})
       end
     end)
 

@@ -5,67 +5,77 @@ defmodule FerricStore.Embedded.Transactions do
   """
 
   use FerricStore.Embedded.Family, group: "Transactions and pipelines"
-  alias FerricStore.Embedded.{Argument, Once, Optimistic, Raw, Scope}
-  alias FerricStore.{Embedded, Error, Telemetry}
+  alias FerricStore.Embedded.{Argument, Attempt, Once, Optimistic, Raw, Scope}
+  alias FerricStore.{Embedded, Error, Telemetry, Transaction}
 
   @type error :: Embedded.error()
 
   @doc """
-  Runs `fun` and applies its writes atomically, both for other clients and in a crash.
+  Runs `fun` as a transaction, and returns `{:ok, result}` with its result. Its writes take effect
+  together, both for other clients and in a crash.
 
-  Reads execute immediately. Writes, scripts and `publish/3` return `:queued`, take effect at the
-  commit and are not visible inside `fun`. If another client changes a key that was read, nothing is
-  written and `fun` runs again after a growing random pause, so it should have no side effects. After
-  100 attempts, or when the `:timeout` has passed, the transaction returns an error. Otherwise it
-  returns `{:ok, result}` with the result of `fun`.
+  `fun` gets the transaction, and passes it to its calls as their `:store`. They return their usual
+  results, and see the earlier writes:
 
       iex> FerricStore.mset(%{"ada" => 100, "grace" => 5})
-      iex> FerricStore.transaction(fn ->
-      ...>   if String.to_integer(FerricStore.get("ada")) >= 30 do
-      ...>     FerricStore.decrby("ada", 30)
-      ...>     FerricStore.incrby("grace", 30)
-      ...>     :paid
-      ...>   end
-      ...> end)
-      {:ok, :paid}
+      iex> pay = fn tx ->
+      ...>   left = FerricStore.decrby("ada", 70, store: tx)
+      ...>   FerricStore.incrby("grace", 70, store: tx)
+      ...>   if left < 0, do: {:error, :too_poor}, else: left
+      ...> end
+      iex> FerricStore.transaction(pay)
+      {:ok, 30}
+      iex> FerricStore.transaction(pay)
+      {:error, :too_poor}
       iex> FerricStore.mget(["ada", "grace"])
-      ["70", "35"]
+      ["30", "75"]
 
-  If `fun` raises, nothing is written and the exception propagates. `rollback/1` aborts with
-  `{:error, reason}`. In both cases `fun` runs again instead if a key that it read has changed.
+  Nothing is written if `fun` raises, returns `{:error, reason}` or calls `rollback/1`. The same
+  holds if one of its commands fails, and the transaction then returns that error.
 
-  A command that is rejected while being queued aborts with its error. A command that fails during
-  execution, such as `incr/2` on a non-integer, also returns an error, but the other commands are
-  applied, as in Redis.
+  If another client changes a key that it has used, `fun` is stopped at its next call and runs again,
+  so it should have no side effects. Transactions that conflict take turns, also across nodes. If
+  ordinary writes keep beating one, they wait for its next attempts, for at most a second each. After
+  100 attempts, or when the `:timeout` has passed, the transaction returns an error. Reads that name
+  no key, such as `keys/2` and `dbsize/1`, cause no retry.
 
-  Transactions nest. A rollback or exception in the inner one discards only its own writes, and the
-  rest are committed with the outermost:
+  A call in `fun` that names the same store and database is part of the transaction too, so helper
+  functions need not be given it. Calls to other stores or databases, and calls of other processes,
+  take effect at once. `lock/3` and the functions that change subscriptions raise. Messages are
+  published at the commit, and TTLs count from there.
 
-      iex> FerricStore.transaction(fn ->
-      ...>   FerricStore.set("outer", 1)
-      ...>   FerricStore.transaction(fn ->
-      ...>     FerricStore.set("inner", 1)
-      ...>     FerricStore.rollback(:no)
-      ...>   end)
+  Transactions nest. A rollback or exception in the inner one discards only its own writes:
+
+      iex> FerricStore.transaction(fn tx ->
+      ...>   FerricStore.set("outer", 1, store: tx)
+      ...>   inner = fn tx -> {:error, FerricStore.incr("inner", store: tx)} end
+      ...>   {:error, 1} = FerricStore.transaction(inner, store: tx)
+      ...>   FerricStore.mget(["outer", "inner"], store: tx)
       ...> end)
-      {:ok, {:error, :no}}
-      iex> FerricStore.mget(["outer", "inner"])
-      ["1", nil]
-
-  `cas/4`, `rate_limit/4`, `extend_lock/4` and `fetch/3` return their usual results, and write at the
-  commit. `lock/3` and the functions that change subscriptions raise. Reads that name no key, such as
-  `keys/2` and `dbsize/1`, cause no retry.
+      {:ok, ["1", nil]}
 
   With `once: id`, the transaction commits at most once. A retry does not call `fun`, and returns
   the result of the attempt that committed, which is stored as a term of at most 1 MiB.
 
-  `:queued` is truthy, so `if setnx!(…)` is always true here. Use `cas/4` or a read as a condition.
+  ## A function without an argument
 
-  All commands use the database selected by the `:store` and `:db` options, and need not name it
-  again. Calls from other processes, including tasks that `fun` starts, are not part of the
-  transaction.
+  This older form behaves like `WATCH` and `MULTI` in Redis. Its calls use the transaction's database
+  without naming it, and cannot use another.
+
+    * Reads run at once, and do not see the transaction's writes.
+    * Writes, scripts and `publish/3` return `:queued`, which is truthy.
+    * `cas/4`, `rate_limit/4`, `extend_lock/4`, `fetch/3` and `FerricStore.Term.update/4` return
+      their usual results, but raise on a key that the transaction has otherwise written.
+    * Only a raise or `rollback/1` discards the writes. If a command fails at the commit, the
+      transaction returns its error, but the other commands are applied.
+
+  For example:
+
+      iex> FerricStore.transaction(fn -> {FerricStore.incr("n"), FerricStore.get("n")} end)
+      {:ok, {:queued, nil}}
   """
-  @spec transaction((() -> result), Embedded.target()) :: {:ok, result} | {:error, term()}
+  @spec transaction((Transaction.t() -> result) | (() -> result), Embedded.target()) ::
+          {:ok, result} | {:error, term()}
         when result: term()
   def transaction(fun, options \\ []), do: Error.untag(transact(fun, options))
 
@@ -73,20 +83,38 @@ defmodule FerricStore.Embedded.Transactions do
   Same as `transaction/2`, but raises `FerricStore.Error` if the store returns an error. After
   `rollback/1` it still returns `{:error, reason}`.
   """
-  @spec transaction!((() -> result), Embedded.target()) :: {:ok, result} | {:error, term()}
+  @spec transaction!((Transaction.t() -> result) | (() -> result), Embedded.target()) ::
+          {:ok, result} | {:error, term()}
         when result: term()
   def transaction!(fun, options \\ []), do: Error.untag!(transact(fun, options))
 
-  defp transact(fun, options) when is_function(fun, 0) do
+  # Same as `transaction/2`, but a rollback is tagged `:returned`, unlike an error of the store.
+  @doc false
+  @spec transact(function(), keyword()) :: term()
+  def transact(fun, options) when is_function(fun, 0) or is_function(fun, 1) do
     {once, target} = pop_once(options)
 
     Embedded.at(target, fn site ->
+      {mode, body} = body(site, fun)
+
       run = fn ->
-        if once == nil, do: Optimistic.run(site, fun), else: Once.transaction(site, once, fun)
+        if once == nil,
+          do: Optimistic.run(site, mode, body),
+          else: Once.transaction(site, mode, once, body)
       end
 
-      if Scope.transaction?(), do: run.(), else: Telemetry.batch(site, :transaction, run)
+      if Scope.transaction?(site), do: run.(), else: Telemetry.batch(site, :transaction, run)
     end)
+  end
+
+  defp body(site, fun) when is_function(fun, 0), do: {:queued, fn -> Scope.tie(site, fun) end}
+
+  defp body(site, fun) do
+    body = fn ->
+      with {:error, reason} <- fun.(Attempt.transaction(site)), do: Optimistic.rollback(reason)
+    end
+
+    {:previewed, body}
   end
 
   defp pop_once(options) do
@@ -99,8 +127,8 @@ defmodule FerricStore.Embedded.Transactions do
   Aborts the innermost transaction. Its writes are discarded, and `transaction/2` returns
   `{:error, reason}`.
 
-      iex> FerricStore.transaction(fn ->
-      ...>   FerricStore.set("a", 1)
+      iex> FerricStore.transaction(fn tx ->
+      ...>   FerricStore.set("a", 1, store: tx)
       ...>   FerricStore.rollback(:changed_my_mind)
       ...> end)
       {:error, :changed_my_mind}
@@ -149,9 +177,12 @@ defmodule FerricStore.Embedded.Transactions do
   @spec pipeline!([[Argument.t()]] | (() -> term()), keyword()) :: term()
   def pipeline!(commands, options \\ []), do: Error.untag!(pipe(commands, options))
 
-  defp pipe([], _options), do: []
+  # Same as `pipeline/2`, but a function's result is tagged `:returned`.
+  @doc false
+  @spec pipe([[Argument.t()]] | (() -> term()), keyword()) :: term()
+  def pipe([], _options), do: []
 
-  defp pipe(commands, options) when is_list(commands) do
+  def pipe(commands, options) when is_list(commands) do
     {atomic?, target} = Keyword.pop(options, :atomic, false)
     {once, target} = pop_once(target)
     commands = Enum.map(commands, &Embedded.binaries/1)
@@ -165,7 +196,7 @@ defmodule FerricStore.Embedded.Transactions do
     end)
   end
 
-  defp pipe(fun, options) when is_function(fun, 0),
+  def pipe(fun, options) when is_function(fun, 0),
     do: Embedded.at(options, &batch(&1, fn -> {:returned, fun.()} end))
 
   defp pipe_once(site, once, commands, true = _atomic?) do
@@ -181,8 +212,8 @@ defmodule FerricStore.Embedded.Transactions do
   end
 
   defp batch(site, fun) do
-    if Scope.current() do
-      fun.()
+    if Scope.pipeline?() or Scope.transaction?(site) do
+      Scope.tie(site, fun)
     else
       Telemetry.batch(site, :pipeline, fn -> Scope.defer(site, fn -> Raw.enclose(fun) end) end)
     end
@@ -190,7 +221,7 @@ defmodule FerricStore.Embedded.Transactions do
 
   defp together(site, commands) do
     with {:ok, confined} <- Raw.atomic(site, commands) do
-      if Scope.transaction?(),
+      if Scope.transaction?(site),
         do: Enum.map(commands, &Scope.run(site, &1)),
         else: batch(site, fn -> commit(site, confined) end)
     end

@@ -162,7 +162,14 @@ defmodule FerricStore.Store.Options do
          {:ok, parameters} <- parameters(engine.parameters, own) do
       {archive, engine} = Map.pop(engine, :archive)
       parameters = if archive, do: parameters ++ [{"archive", archive}], else: parameters
-      added = %{parameters: parameters, version: Build.version(), commit: Build.commit()}
+
+      added = %{
+        parameters: parameters,
+        standalone: own.standalone,
+        version: Build.version(),
+        commit: Build.commit()
+      }
+
       {:ok, engine |> Map.merge(added) |> Map.merge(place(own.data_dir))}
     else
       {:error, message} -> {:error, {:config, "invalid option :#{message}"}}

@@ -5,6 +5,7 @@ defmodule FerricStore.Store.Supervisor do
       FerricStore.Store.Supervisor
       ├── FerricStore.Store.Messenger   tells processes what they have waited for
       ├── FerricStore.Store             opens and closes the store, and watches over its log
+      ├── FerricStore.Store.BeforeClose releases the locks of processes that have ended
       └── FerricStore.Store.Audit       only with the option `:audit`
 
   They start in this order, stop in the reverse one, and end together: a store that was opened anew is another one. Whether it is, is
@@ -13,13 +14,17 @@ defmodule FerricStore.Store.Supervisor do
   This process has the store's name, so a second start returns `{:error, {:already_started, pid}}`.
   """
 
+  alias FerricStore.Embedded.Locks
   alias FerricStore.Store
-  alias FerricStore.Store.{Audit, Messenger, Names}
+  alias FerricStore.Store.{Audit, BeforeClose, Messenger, Names}
 
   @behaviour :supervisor
 
   # Recovery of a large log and the last sync may both take long; neither must be cut short.
   @shutdown_timeout 60_000
+
+  # A node without a leader cannot release its locks. They then expire.
+  @release_timeout_ms 4_000
 
   @doc "How long a store may take to stop, in milliseconds."
   @spec shutdown_timeout() :: pos_integer()
@@ -48,7 +53,8 @@ defmodule FerricStore.Store.Supervisor do
         restart: :temporary,
         significant: true,
         shutdown: @shutdown_timeout
-      }
+      },
+      BeforeClose.child_spec({{Locks, :release_abandoned, [name]}, @release_timeout_ms})
     ]
 
     auditor = if audit, do: [%{id: Audit, start: {Audit, :start_link, [name, audit]}}], else: []

@@ -45,6 +45,7 @@ rustler::atoms! {
     close,
     // waiting
     done,
+    ended,
     // requests to a certifier
     sign,
     generate_key,

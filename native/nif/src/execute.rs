@@ -5,13 +5,14 @@ use std::time::Duration;
 use ferric_commands::Args;
 use ferric_commands::table::{self, Flag};
 use ferric_engine::Lsn;
+use ferric_server::errors::OwnError;
 use ferric_server::versions;
 use ferric_server::{Control, Next, Progress, Server, Session};
-use parking_lot::{MappedMutexGuard, MutexGuard};
 use rustler::{Atom, Binary, Encoder, Env, Error, ListIterator, NifResult, ResourceArc, Term};
 use smallvec::SmallVec;
 
-use crate::store::{Client, SessionState, Store};
+use crate::session::{Client, SessionState};
+use crate::store::Store;
 use crate::waiting::{Caller, WaitCondition};
 use crate::{atoms, json, terms, waiting};
 
@@ -83,14 +84,22 @@ fn call_ahead<'a>(
 /// See [`Server::collect_round`].
 #[rustler::nif]
 fn collect_round(env: Env<'_>, client: ResourceArc<Client>) -> NifResult<Term<'_>> {
-    let mut session_state = session_state(&client)?;
-    let SessionState { session, awaited, .. } = &mut *session_state;
+    let Some(mut state) = client.state()? else {
+        return Ok((Term::list_new_empty(env), atoms::read()).encode(env));
+    };
+    let SessionState { session, awaited, closed_server, .. } = &mut *state;
     let mut replies = Vec::new();
-    let next = client.store.server().collect_round(session, &mut replies);
+    let current = client.store.server();
+    let next = closed_server.as_ref().unwrap_or(&current).collect_round(session, &mut replies);
     *awaited = Some(WaitCondition::Job);
     waiting::deliver_here(env);
     let replies = with_stack(|| terms::from_replies(env, &replies))?;
-    Ok((replies, next.map(|next| next_term(env, session, &next))).encode(env))
+    let result = (replies, next.as_ref().map(|next| next_term(env, session, next))).encode(env);
+    if closed_server.is_some() && next.is_none_or(|next| next == Next::Read) {
+        drop(state);
+        client.end(env);
+    }
+    Ok(result)
 }
 
 /// Whether a command that may share a round can change anything.
@@ -98,6 +107,15 @@ fn collect_round(env: Env<'_>, client: ResourceArc<Client>) -> NifResult<Term<'_
 fn may_write(command: ListIterator<'_>) -> NifResult<bool> {
     let entry = table::named_by(&arguments(command)?);
     Ok(entry.is_some_and(|it| it.has(Flag::Write) || it.has(Flag::MayReplicate)))
+}
+
+/// The keys that a command names.
+#[rustler::nif]
+fn command_keys(command: Vec<Binary<'_>>) -> Vec<Binary<'_>> {
+    let args: Vec<&[u8]> = command.iter().map(Binary::as_slice).collect();
+    let entry = table::named_by(&args).filter(|entry| entry.accepts(args.len()));
+    let keys = entry.and_then(|entry| table::keys_of(entry, &args).ok()).unwrap_or_default();
+    keys.iter().map(|key| command[key.position]).collect()
 }
 
 fn arguments<'a>(command: ListIterator<'a>) -> NifResult<SmallVec<[&'a [u8]; INLINE_ARGS]>> {
@@ -115,10 +133,11 @@ fn await_news<'a>(
     client: ResourceArc<Client>,
     reference: Term<'a>,
 ) -> NifResult<Term<'a>> {
-    let mut session_state = session_state(&client)?;
+    let Some(mut session_state) = client.state()? else { return Ok(atoms::ended().encode(env)) };
     let awaited = session_state.awaited.take().ok_or(Error::BadArg)?;
     let caller = Caller::new(client.store.messenger, reference);
-    let server = client.store.server();
+    let current = client.store.server();
+    let server = session_state.closed_server.as_ref().unwrap_or(&current);
     if matches!(awaited, WaitCondition::Records(_))
         && session_state.generation != server.generation()
     {
@@ -138,6 +157,10 @@ fn await_durable<'a>(
 ) -> NifResult<Term<'a>> {
     let (generation, position) = wait.decode().map(|at: Lsn| (0, at)).or_else(|_| wait.decode())?;
     let server = store.server();
+    if let Some(closed) = store.closed.get() {
+        let is_durable = closed.is_durable(generation, position);
+        return Ok(if is_durable { atoms::done() } else { atoms::ended() }.encode(env));
+    }
     let Some(position) = server.rebase(generation, position) else {
         return Ok((atoms::failed(), ferric_cluster::DEPOSED).encode(env));
     };
@@ -148,7 +171,7 @@ fn await_durable<'a>(
 /// The messages that have been published to a client since the last call.
 #[rustler::nif]
 fn messages<'a>(env: Env<'a>, client: ResourceArc<Client>) -> NifResult<Vec<Term<'a>>> {
-    let mut session_state = session_state(&client)?;
+    let Some(mut session_state) = client.state()? else { return Ok(Vec::new()) };
     let SessionState { session, replies, .. } = &mut *session_state;
     replies.clear();
     client.store.server().execute(session, &[], replies, false);
@@ -182,14 +205,14 @@ fn await_barrier<'a>(env: Env<'a>, store: ResourceArc<Store>, reference: Term<'a
 /// See [`ferric_server::charge_collected`].
 #[rustler::nif]
 fn charge_collected(client: ResourceArc<Client>, bytes: usize) -> bool {
-    let Ok(state) = session_state(&client) else { return true };
+    let Ok(Some(state)) = client.state() else { return true };
     ferric_server::charge_collected(&client.store.server(), state.session.client(), bytes)
 }
 
 /// See [`ferric_server::charge_bodies`].
 #[rustler::nif]
 fn charge_bodies(client: ResourceArc<Client>, bytes: usize) -> Atom {
-    if let Ok(state) = session_state(&client) {
+    if let Ok(Some(state)) = client.state() {
         ferric_server::charge_bodies(&client.store.server(), state.session.client(), bytes);
     }
     atoms::ok()
@@ -206,13 +229,13 @@ fn memory_limits(store: ResourceArc<Store>) -> (u64, u64) {
 /// See [`Session::is_in_doubt`].
 #[rustler::nif]
 fn is_in_doubt(client: ResourceArc<Client>) -> bool {
-    session_state(&client).is_ok_and(|session_state| session_state.session.is_in_doubt())
+    matches!(client.state(), Ok(Some(state)) if state.session.is_in_doubt())
 }
 
 /// Ends a client's wait for a key at its timeout. Its process is notified as for any other wake-up.
 #[rustler::nif]
 fn end_wait(env: Env<'_>, client: ResourceArc<Client>) -> NifResult<Atom> {
-    session_state(&client)?.session.end_wait();
+    client.state()?.inspect(|state| state.session.end_wait());
     waiting::deliver_here(env);
     Ok(atoms::ok())
 }
@@ -220,7 +243,7 @@ fn end_wait(env: Env<'_>, client: ResourceArc<Client>) -> NifResult<Atom> {
 /// See [`Session::cancel_wait`].
 #[rustler::nif]
 fn cancel_wait(env: Env<'_>, client: ResourceArc<Client>) -> NifResult<Atom> {
-    session_state(&client)?.session.cancel_wait();
+    client.state()?.inspect(|state| state.session.cancel_wait());
     waiting::deliver_here(env);
     Ok(atoms::ok())
 }
@@ -233,14 +256,15 @@ fn charge(env: Env<'_>, took: Duration) {
     }
 }
 
-/// The session, if it is open and no other call is using it.
-fn session_state(client: &Client) -> NifResult<MappedMutexGuard<'_, SessionState>> {
-    let guard = client.session.try_lock().ok_or(Error::BadArg)?;
-    MutexGuard::try_map(guard, Option::as_mut).map_err(|_| Error::BadArg)
+/// The outcome of a call after which the session is of no further use.
+pub(crate) fn closing_reply(env: Env<'_>, error: OwnError) -> Term<'_> {
+    ((atoms::error(), error.text()), 0, atoms::close()).encode(env)
 }
 
 fn run<'a>(env: Env<'a>, client: &Client, data: &[u8], long: bool) -> NifResult<Term<'a>> {
-    let mut session_state = session_state(client)?;
+    let Some(mut session_state) = client.state()?.filter(|it| it.closed_server.is_none()) else {
+        return Ok((client.ending().reply(), 0, atoms::close()).encode(env));
+    };
     let SessionState { session, replies, .. } = &mut *session_state;
     replies.clear();
     let server = client.store.server();
@@ -255,17 +279,17 @@ fn run<'a>(env: Env<'a>, client: &Client, data: &[u8], long: bool) -> NifResult<
     Ok(result)
 }
 
-fn run_one<'a>(
+pub(crate) fn run_one<'a>(
     env: Env<'a>,
     client: &Client,
-    command: Term<'a>,
+    command: Term<'_>,
     long: bool,
 ) -> NifResult<Term<'a>> {
-    if let Ok(binaries) = command.decode::<ListIterator<'a>>() {
+    if let Ok(binaries) = command.decode::<ListIterator<'_>>() {
         return run_arguments(env, client, &arguments(binaries)?, long);
     }
     // A command that was left as JSON has too many arguments to decode on a normal scheduler.
-    let (_json, _first_two, text) = command.decode::<(Atom, Term<'a>, Binary<'a>)>()?;
+    let (_json, _first_two, text) = command.decode::<(Atom, Term<'_>, Binary<'_>)>()?;
     if !long {
         return Ok((atoms::nil(), 0, atoms::dirty()).encode(env));
     }
@@ -293,12 +317,13 @@ fn run_call<'a>(
     long: bool,
     run: impl FnOnce(&Server, &mut Session, &mut Vec<u8>) -> Progress,
 ) -> NifResult<Term<'a>> {
-    let mut session_state = session_state(client)?;
-    let SessionState { session, replies, awaited, generation } = &mut *session_state;
+    let Some(mut state) = client.state()? else { return Ok(closing_reply(env, client.ending())) };
+    let SessionState { session, replies, awaited, generation, closed_server } = &mut *state;
     replies.clear();
-    let server = client.store.server();
+    let current = client.store.server();
+    let server = closed_server.as_ref().unwrap_or(&current);
     *generation = server.generation();
-    let progress = run(&server, session, replies);
+    let progress = run(server, session, replies);
     if !long {
         charge(env, progress.took);
     }
@@ -320,6 +345,10 @@ fn run_call<'a>(
     let result = (reply, wait, next_term(env, session, &progress.next)).encode(env);
     if replies.capacity() > MAX_KEPT_REPLY_BYTES {
         *replies = Vec::new();
+    }
+    if closed_server.is_some() && !session.has_pending_outcome() {
+        drop(state);
+        client.end(env);
     }
     Ok(result)
 }

@@ -1,7 +1,7 @@
 //! The Erlang NIF: decodes terms, calls the executor, and encodes the results.
 //!
 //! This crate holds no policy. Calls on normal schedulers only touch memory and are bounded by the
-//! executor's time slice. Work that may take long runs on dirty schedulers. A process that waits
+//! executor's time slice. Long commands run on the store's own workers. A process that waits
 //! for the disk is notified by a message from the engine's own threads (see `waiting`).
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
@@ -14,12 +14,14 @@ mod errors;
 mod execute;
 mod json;
 mod logging;
+mod long_calls;
 mod memory;
 mod metrics;
 mod network;
 mod parameters;
 mod platform;
 mod process;
+mod session;
 mod settings;
 mod store;
 mod terms;

@@ -49,6 +49,9 @@ impl Host for Vm {
 #[rustler::nif(schedule = "DirtyIo")]
 fn network(env: Env<'_>, store: ResourceArc<Store>) -> Term<'_> {
     let server = Arc::clone(&store.server());
+    if store.closed.get().is_some() {
+        return atoms::ended().encode(env);
+    }
     let (listener, messenger) = (env.pid(), store.messenger);
     let host = Vm { listener, messenger };
     match Network::start(server, Arc::new(host), Options::default()) {

@@ -1,40 +1,47 @@
-//! Stores and sessions as Erlang resources: opening and closing them.
+//! Stores as Erlang resources, and opening them.
+
+mod closing;
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use arc_swap::{ArcSwap, Guard};
+use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::io::{Backend, Io, open_backend};
-use ferric_engine::{CloseError, Compression, Durability, OpenError, Options};
-use ferric_net::Links;
-use ferric_server::archive::finish_archive;
-use ferric_server::clients::{Peer, Transport};
+use ferric_engine::{Compression, Durability, OpenError, Options};
+use ferric_net::{Links, Workers};
 use ferric_server::clock::steady_ms;
 use ferric_server::machine::budget;
 use ferric_server::replicaof::{Hooks, run_migrations};
-use ferric_server::{Server, ServerOptions, Session};
+use ferric_server::{Server, ServerOptions};
 use nix::sys::stat::{self, Mode};
 use parking_lot::Mutex;
 use rustler::types::LocalPid;
 use rustler::{Atom, Encoder, Env, Error, NifMap, NifResult, Resource, ResourceArc, Term};
 
-use crate::cluster::{ClusterNode, DRAIN_TIMEOUT};
-use crate::waiting::WaitCondition;
+use crate::cluster::ClusterNode;
+use crate::session::Sessions;
 use crate::{atoms, memory, waiting};
 
-/// How long reopening waits for other threads to release the closed engine.
+/// How long closing waits for other threads to release the closed engine.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// An open store.
+/// A store. Once it is closed, this holds none of its memory, threads or files.
 pub(crate) struct Store {
     /// Replaced when a cluster node reopens its store.
     server: ArcSwap<Server>,
     /// The process that forwards the engine's notifications.
     pub messenger: LocalPid,
-    cluster: Option<Membership>,
+    cluster: ArcSwapOption<Membership>,
+    pub sessions: Sessions,
+    /// They run the long commands of embedded and HTTP callers.
+    pub workers: ArcSwapOption<Workers>,
+    /// Locked while the store closes.
+    owner: Mutex<Option<ResourceArc<closing::Owner>>>,
+    pub closed: OnceLock<closing::Closed>,
+    max_memory: u64,
     shares_memory: bool,
     /// The corrupt files known before the store was last closed, which may be why it was closed.
     pub earlier_corruption: Mutex<Vec<String>>,
@@ -56,27 +63,11 @@ impl Store {
 
     fn replace(&self, server: Arc<Server>) {
         memory::leave(&self.server.swap(Arc::clone(&server)));
+        server.engine().set_max_memory(self.max_memory);
         if self.shares_memory && server.is_open() {
             memory::join(&server);
         }
     }
-}
-
-/// One client's connection.
-pub(crate) struct Client {
-    pub store: ResourceArc<Store>,
-    /// `None` once closed. A session belongs to one process; the lock only guards against misuse.
-    pub session: Mutex<Option<SessionState>>,
-}
-
-/// A session and its reply buffer.
-pub(crate) struct SessionState {
-    pub session: Session,
-    pub replies: Vec<u8>,
-    /// The condition that the last embedded command must wait for before it is retried.
-    pub awaited: Option<WaitCondition>,
-    /// The store's generation when `awaited` was set. Reopening the store changes it.
-    pub generation: u64,
 }
 
 /// The cancellation flag of an open call that is in progress.
@@ -87,9 +78,6 @@ impl Resource for Opening {}
 
 #[rustler::resource_impl]
 impl Resource for Store {}
-
-#[rustler::resource_impl]
-impl Resource for Client {}
 
 #[derive(NifMap)]
 #[rustler(decode)]
@@ -103,6 +91,7 @@ struct OpenOptions {
     acl_file: Option<String>,
     disabled_commands: Vec<String>,
     audit: bool,
+    standalone: bool,
     max_clients: u32,
     protected_mode: bool,
     scripting: bool,
@@ -120,30 +109,6 @@ struct OpenOptions {
     commit: String,
     messenger: LocalPid,
     cluster: Option<ResourceArc<ClusterNode>>,
-}
-
-/// Bytes of replies that a transaction over HTTP may produce: the limit of `REST.Runner` for a
-/// pipeline.
-const MAX_HTTP_EXEC_REPLY: usize = 256 << 20;
-
-/// A client's addresses and transport.
-#[derive(NifMap)]
-#[rustler(decode)]
-struct PeerTerm {
-    peer: String,
-    local: String,
-    transport: Atom,
-    loopback: bool,
-}
-
-impl From<PeerTerm> for Peer {
-    fn from(peer: PeerTerm) -> Peer {
-        let transport = match peer.transport {
-            transport if transport == atoms::embedded() => Transport::Embedded,
-            _ => Transport::Tcp,
-        };
-        Peer { address: peer.peer, local: peer.local, transport, loopback: peer.loopback }
-    }
 }
 
 const NO_OTHER_VOTER: &str = "No other node can restore this store. \
@@ -179,8 +144,15 @@ fn open(env: Env<'_>, options: OpenOptions, opening: ResourceArc<Opening>) -> Te
 fn open_store(options: OpenOptions, opening: &Opening) -> Result<Store, Refusal> {
     let (messenger, audit, cluster) = (options.messenger, options.audit, options.cluster.clone());
     let shares_memory = options.max_memory == 0;
+    let is_embedded = !options.standalone;
     let (mut engine_options, server_options) = settings(options)?;
     budget::limit_index(&mut engine_options);
+    let max_memory = engine_options.max_memory;
+    if is_embedded {
+        budget::share_process(&mut engine_options);
+    }
+    let workers = Workers::start(ferric_net::Options::default().threads)
+        .map_err(|error| (atoms::io(), error.to_string()))?;
     let template = engine_options.clone();
     engine_options.cancelled = Arc::clone(&opening.0);
     if let Some(cluster) = &cluster {
@@ -195,10 +167,11 @@ fn open_store(options: OpenOptions, opening: &Opening) -> Result<Store, Refusal>
             None => refusal(error),
         });
     let server = Arc::new(opened?);
+    server.engine().set_max_memory(max_memory);
     let cluster = cluster.map(|node| {
         let links = node.begin(&server, messenger).map_err(|it| (atoms::io(), it.to_string()))?;
         node.attach(&server);
-        Ok(Membership { node, links, options: template })
+        Ok(Arc::new(Membership { node, links, options: template }))
     });
     let cluster = cluster.transpose()?;
     let woken = Box::new(move || waiting::deliver(messenger));
@@ -210,8 +183,18 @@ fn open_store(options: OpenOptions, opening: &Opening) -> Result<Store, Refusal>
     if audit {
         server.audit().turn_on();
     }
-    let earlier_corruption = Mutex::default();
-    Ok(Store { server: server.into(), messenger, cluster, shares_memory, earlier_corruption })
+    Ok(Store {
+        server: server.into(),
+        messenger,
+        cluster: cluster.into(),
+        sessions: Sessions::new(),
+        workers: ArcSwapOption::from_pointee(workers),
+        owner: Mutex::default(),
+        closed: OnceLock::new(),
+        max_memory,
+        shares_memory,
+        earlier_corruption: Mutex::default(),
+    })
 }
 
 fn refusal_of_node(node: &ClusterNode, error: OpenError) -> Refusal {
@@ -225,22 +208,27 @@ fn refusal_of_node(node: &ClusterNode, error: OpenError) -> Refusal {
 /// Closes the engine of a cluster node's store. Its sessions and listeners stay.
 #[rustler::nif(schedule = "DirtyIo")]
 fn close_engine(env: Env<'_>, store: ResourceArc<Store>) -> NifResult<Term<'_>> {
-    let cluster = store.cluster.as_ref().ok_or(Error::BadArg)?;
+    let _not_closing = store.owner.lock();
+    let cluster = store.cluster.load_full().ok_or(Error::BadArg)?;
     let server = store.server.load_full();
     cluster.node.close(&server);
     let corruption = server.engine().corruption();
     *store.earlier_corruption.lock() = corruption.iter().map(ToString::to_string).collect();
     let retired = server.retire().map(|next| store.replace(next));
     waiting::deliver_here(env);
-    // The last thread to release the old engine frees its memory, and that should be this one.
-    let deadline = Instant::now() + RELEASE_TIMEOUT;
-    while Arc::strong_count(&server) > 1 && Instant::now() < deadline {
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    release(server);
     Ok(match retired {
         Ok(()) => atoms::ok().encode(env),
         Err(error) => (atoms::error(), refusal(error)).encode(env),
     })
+}
+
+/// The last thread to release a closed engine frees its memory, and that should be this one.
+fn release(server: Arc<Server>) {
+    let deadline = Instant::now() + RELEASE_TIMEOUT;
+    while Arc::strong_count(&server) > 1 && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(1));
+    }
 }
 
 /// Reopens the engine after `close_engine`.
@@ -250,7 +238,9 @@ fn open_engine(
     store: ResourceArc<Store>,
     opening: ResourceArc<Opening>,
 ) -> NifResult<Term<'_>> {
-    let Membership { node, options, .. } = store.cluster.as_ref().ok_or(Error::BadArg)?;
+    let _not_closing = store.owner.lock();
+    let cluster = store.cluster.load_full().ok_or(Error::BadArg)?;
+    let Membership { node, options, .. } = &*cluster;
     let mut options = options.clone();
     options.cancelled = Arc::clone(&opening.0);
     let opened = node.join(&mut options).map_err(|why| (atoms::again(), why)).and_then(|()| {
@@ -364,63 +354,10 @@ fn audit(store: ResourceArc<Store>) -> Vec<(u64, String)> {
     events.map(|event| (event.time_ms, event.text)).collect()
 }
 
-#[rustler::nif(schedule = "DirtyIo")]
-fn close(env: Env<'_>, store: ResourceArc<Store>) -> Term<'_> {
-    let outcome = match &store.cluster {
-        None => {
-            let server = store.server.load_full();
-            finish_archive(&server);
-            server.engine().close()
-        }
-        Some(cluster) => {
-            let server = store.server.load_full();
-            // Lets the other nodes' clients receive their replies, or move to the next leader.
-            let _drain = server.drain(DRAIN_TIMEOUT);
-            cluster.links.stop();
-            finish_archive(&server);
-            cluster.node.close(&server);
-            Ok(())
-        }
-    };
-    memory::leave(&store.server());
-    waiting::deliver_here(env);
-    match outcome {
-        Ok(()) => atoms::ok().encode(env),
-        Err(CloseError::Failed(reason)) => (atoms::error(), reason).encode(env),
-    }
-}
-
-#[rustler::nif]
-fn session<'a>(env: Env<'a>, store: ResourceArc<Store>, peer: PeerTerm) -> Term<'a> {
-    let is_http = peer.transport == atoms::http();
-    let connected = store.server().connect(peer.into());
-    match connected {
-        Err(reply) => (atoms::refused(), reply).encode(env),
-        Ok(mut session) => {
-            if is_http {
-                session.set_http(MAX_HTTP_EXEC_REPLY);
-            }
-            session.on_mail(waiting::for_mail(env, store.messenger));
-            let session_state =
-                SessionState { session, replies: Vec::new(), awaited: None, generation: 0 };
-            let client = Client { store, session: Mutex::new(Some(session_state)) };
-            (atoms::ok(), ResourceArc::new(client)).encode(env)
-        }
-    }
-}
-
 /// Whether clients must authenticate before they can run commands.
 #[rustler::nif]
 fn needs_login(store: ResourceArc<Store>) -> bool {
     store.server().needs_login()
-}
-
-#[rustler::nif]
-fn session_close(env: Env<'_>, client: ResourceArc<Client>) -> Atom {
-    client.session.lock().take();
-    // Another session may have been queued behind this one.
-    waiting::deliver_here(env);
-    atoms::ok()
 }
 
 /// Registers the calling process as the listener, which is asked to apply CONFIG SET changes to its

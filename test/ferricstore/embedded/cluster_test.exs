@@ -26,6 +26,36 @@ defmodule FerricStore.Embedded.ClusterTest do
     assert for({row, it} <- seen, it != expected[row], do: {row, it, expected[row]}) == []
   end
 
+  test "random transactions on a follower equal their commands run one by one", %{nodes: nodes} do
+    [_leader, follower, _] = roles(nodes)
+    arguments = [FerricStore, ExUnit.configuration()[:seed], 25]
+    assert %{commit: _} = call(follower, FerricStore.Test.RandomTransactions, :compare, arguments)
+    :ok = api(follower, :flushall, [])
+  end
+
+  test "followers get their updates through while the leader's caller never stops", %{
+    nodes: nodes
+  } do
+    [leader | followers] = roles(nodes)
+    update = ~s/FerricStore.Term.update("stock", 1, &(&1 + 1))/
+    endless = ~s/Enum.find(1..10 ** 9, fn _ -> #{update} && FerricStore.get("enough") end)/
+    leading = async(leader, endless)
+    wait_until(fn -> api(leader, :get, ["stock"]) end)
+    seen = await_many(for node <- followers, do: async(node, "for _ <- 1..30, do: #{update}"))
+    :ok = api(leader, :set, ["enough", 1])
+    total = await(leading) + 60
+    assert api(leader, :fetch, ["stock"]) == {:ok, total}
+    assert length(Enum.uniq(Enum.concat(seen))) == 60
+  end
+
+  test "a timeout on a follower cancels the leader's script", %{nodes: nodes} do
+    [leader, follower, _] = roles(nodes)
+    script = "redis.call('SET', KEYS[1], 1) while true do end"
+    reply = api(follower, :eval, [script, ["endless"], [], [timeout: 20]])
+    assert Error.Table.name(reply) == :command_timeout
+    assert api(leader, :del, ["endless"]) == 0
+  end
+
   test "the writes of a pipeline on a follower share their syncs", %{nodes: nodes} do
     [leader, follower, _] = roles(nodes)
     syncs = fn -> api(leader, :stats, []).syncs end

@@ -213,23 +213,15 @@ defmodule FerricStore.Embedded.TransactionsTest do
     assert number(store, "n") == 500
   end
 
-  test "a transaction that has conflicted three times claims its keys", %{store: store} do
-    test = self()
-    claimed? = fn -> :ets.match(FerricStore.Embedded.Turns, {:_, test, :_}) != [] end
-
+  test "a transaction that has its turn can wait for one of its own task", %{store: store} do
     body = fn ->
       count = number(store, "n")
-      if count < 3, do: await(Task.async(fn -> FerricStore.incr("n", store: store) end))
-      send(test, {:claimed, count, claimed?.()})
-      # Its own tasks do not wait for it.
+      if count < 1, do: await(Task.async(fn -> FerricStore.incr("n", store: store) end))
       read = fn -> FerricStore.transaction(fn -> number(store, "n") end, store: store) end
       await(Task.async(read))
     end
 
-    assert FerricStore.transaction(body, store: store) == {:ok, {:ok, 3}}
-    assert_received {:claimed, 2, false}
-    assert_received {:claimed, 3, true}
-    refute claimed?.()
+    assert FerricStore.transaction(body, store: store) == {:ok, {:ok, 1}}
   end
 
   test "a transaction that keeps conflicting ends at its timeout", %{store: store} do
