@@ -42,25 +42,31 @@ def guide(network: Network, pages: dict[str, Page]) -> None:
     mix.write_text(mix.read_text().replace("deps: deps()", f"deps: deps() ++ ({DEPENDENCIES})"))
     shell.run("export STORE_PASSWORD=secret")
 
+    module, config, *terms = page.section("Storing terms")
+    (project / "lib/shop/store.ex").write_text(module.text)
+    (project / "config").mkdir(exist_ok=True)
+    (project / "config/runtime.exs").write_text(f"import Config\n{config.text}")
+    module.has_run = config.has_run = True
+
     def script(*parts: Example | str) -> str:
         """Writes the examples to a file, in which each list of children is started."""
         code = ["import ExUnit.Assertions"]
         for part in parts:
             text = part if isinstance(part, str) else part.text
             code.append(with_assertions(text))
-            if text.startswith("children = "):
+            if "children = " in text:
                 code.append("{:ok, _} = Supervisor.start_link(children, strategy: :one_for_one)")
             if isinstance(part, Example):
                 part.has_run = True
         (project / "example.exs").write_text("\n".join(code))
         return "mix run example.exs"
 
-    basics = ("Storing terms", "Subscriptions", "Transactions and pipelines", "Locks")
-    shell.run(script(*(it for heading in basics for it in page.section(heading))))
-    stored = "FerricStore.Term.put(:old, String.to_atom(~s(removed_field)))"
+    basics = ("Subscriptions", "Transactions and pipelines", "Locks")
+    shell.run(script(*terms, *(it for heading in basics for it in page.section(heading))))
+    stored = "Shop.Store.Term.put(:old, String.to_atom(~s(removed_field)))"
     [trusting] = page.section("Terms after a deploy")
     shell.run(script(trusting, stored))
-    shell.run(script(trusting, 'to_string(FerricStore.Term.fetch!(:old)) #=> "removed_field"'))
+    shell.run(script(trusting, 'to_string(Shop.Store.Term.fetch!(:old)) #=> "removed_field"'))
     shell.run(script(*page.section("A cache with a size limit"), EVICTS))
     shell.run(script(TELEMETRY, *page.section("Telemetry")))
 

@@ -7,10 +7,10 @@ defmodule Tickets do
   """
   @spec sell(String.t(), String.t()) :: {:ok, pos_integer()} | {:error, term()}
   def sell(event, order) do
-    sale = fn ->
-      seat = FerricStore.hlen!("seats:#{event}") + 1
-      FerricStore.hset("seats:#{event}", %{seat => order})
-      FerricStore.publish("sales", order)
+    sale = fn tx ->
+      seat = FerricStore.hlen!("seats:#{event}", store: tx) + 1
+      FerricStore.hset("seats:#{event}", %{seat => order}, store: tx)
+      FerricStore.publish("sales", order, store: tx)
       seat
     end
 

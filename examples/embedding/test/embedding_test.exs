@@ -1,7 +1,7 @@
 defmodule EmbeddingTest do
   use ExUnit.Case, async: false
   import FerricStore.Test.Stores
-  alias Embedding.{Jobs, Logins, Views}
+  alias Embedding.{Jobs, Logins, Store, Views}
 
   setup do
     data_dir = temporary_directory()
@@ -20,16 +20,16 @@ defmodule EmbeddingTest do
 
   test "a login has an end, which using it puts off" do
     {:ok, token} = Logins.create("ada")
-    FerricStore.expire("login:" <> token, 600)
+    Store.expire("login:" <> token, 600)
     assert Logins.user(token) == {:ok, "ada"}
-    assert FerricStore.ttl("login:" <> token) > 1_700
+    assert Store.ttl("login:" <> token) > 1_700
   end
 
   test "all logins can be ended, and nothing else is" do
     for n <- 1..250, do: {:ok, _token} = Logins.create("user #{n}")
     Views.count("/home")
     assert Logins.delete_all() == 250
-    assert FerricStore.dbsize() == 1
+    assert Store.dbsize() == 1
   end
 
   test "no view is lost, however many processes count" do
@@ -52,18 +52,18 @@ defmodule EmbeddingTest do
 
   test "a job is there with the change that asks for it, or neither is" do
     assert_raise RuntimeError, fn ->
-      FerricStore.transaction(fn ->
-        FerricStore.set("order:7", "paid")
+      Store.transaction(fn tx ->
+        Store.set("order:7", "paid", store: tx)
         Jobs.add({:send_receipt, 7})
         raise "the payment was refused"
       end)
     end
 
-    assert FerricStore.dbsize() == 0
+    assert Store.dbsize() == 0
 
-    {:ok, _queued} =
-      FerricStore.transaction(fn ->
-        FerricStore.set("order:7", "paid")
+    {:ok, _id} =
+      Store.transaction(fn tx ->
+        Store.set("order:7", "paid", store: tx)
         Jobs.add({:send_receipt, 7})
       end)
 
@@ -87,7 +87,7 @@ defmodule EmbeddingTest do
     for _ <- 1..5, do: assert_receive(:hopeless)
     assert_receive :first
     assert_receive :last
-    wait_until(fn -> Jobs.failed() == [:hopeless] and FerricStore.xlen("jobs") == 0 end)
+    wait_until(fn -> Jobs.failed() == [:hopeless] and Store.xlen("jobs") == 0 end)
   end
 
   test "a job that fails on several workers at once is put aside once" do
@@ -103,15 +103,15 @@ defmodule EmbeddingTest do
 
   test "nothing listens, and what only servers need is not there" do
     refute Code.ensure_loaded?(:ranch)
-    {:ok, _server} = start_supervised({FerricStore.Server, port: 0})
+    {:ok, _server} = start_supervised({FerricStore.Server, store: Store, port: 0})
 
     assert {:error, {{:shutdown, "the library cowboy is missing: add {:cowboy" <> _rest}, _child}} =
-             start_supervised({FerricStore.HTTP, port: 0})
+             start_supervised({FerricStore.HTTP, store: Store, port: 0})
   end
 
   defp restart(data_dir) do
     Application.stop(:embedding)
-    Application.put_env(:embedding, :data_dir, data_dir)
+    Application.put_env(:embedding, Store, data_dir: data_dir)
     {:ok, _started} = Application.ensure_all_started(:embedding)
   end
 end

@@ -8,10 +8,8 @@ defmodule Embedding.Application do
 
   @impl Application
   def start(_type, _arguments) do
-    data_dir = Application.get_env(:embedding, :data_dir, "data")
-
     children = [
-      {FerricStore, data_dir: data_dir}
+      Embedding.Store
       # Processes that use the store come after it.
     ]
 

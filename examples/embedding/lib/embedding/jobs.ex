@@ -7,13 +7,14 @@ defmodule Embedding.Jobs do
 
   A job can be added in one transaction with the change that asks for it, so neither is there without the other:
 
-      FerricStore.transaction(fn ->
-        FerricStore.set("order:7", "paid")
+      Store.transaction(fn tx ->
+        Store.set("order:7", "paid", store: tx)
         Embedding.Jobs.add({:send_receipt, 7})
       end)
   """
 
   use GenServer
+  alias Embedding.Store
 
   @stream "jobs"
   @group "workers"
@@ -24,9 +25,9 @@ defmodule Embedding.Jobs do
   @wait 500
   @attempts 5
 
-  @doc "Adds a job, any term."
-  @spec add(term()) :: term()
-  def add(job), do: FerricStore.xadd!(@stream, %{"job" => :erlang.term_to_binary(job)})
+  @doc "Adds a job, any term, and returns its ID."
+  @spec add(term()) :: String.t()
+  def add(job), do: Store.xadd!(@stream, %{"job" => :erlang.term_to_binary(job)})
 
   @doc "Starts a worker, which runs `run` with each job. Options: `:run`, and `:retry_after` in milliseconds."
   @spec start_link(keyword()) :: GenServer.on_start()
@@ -35,12 +36,15 @@ defmodule Embedding.Jobs do
   @doc "The jobs that were put aside."
   @spec failed() :: [term()]
   def failed,
-    do: for(bytes <- FerricStore.lrange!(@failed, 0, -1), do: :erlang.binary_to_term(bytes))
+    do: for(bytes <- Store.lrange!(@failed, 0, -1), do: :erlang.binary_to_term(bytes))
 
   @impl GenServer
   def init(options) do
-    # There is such a group after the first start, which is no error here.
-    FerricStore.xgroup_create(@stream, @group, 0, mkstream: true)
+    case Store.xgroup_create(@stream, @group, 0, mkstream: true) do
+      :ok -> :ok
+      {:error, %FerricStore.Error{reason: :exists}} -> :ok
+    end
+
     name = "worker-#{System.unique_integer([:positive])}"
     {:ok, Map.merge(%{name: name, retry_after: @retry_after}, options), {:continue, :next}}
   end
@@ -59,13 +63,13 @@ defmodule Embedding.Jobs do
   # A job that nobody has finished in time.
   defp waiting(worker) do
     {_next, entries, _deleted} =
-      FerricStore.xautoclaim!(@stream, @group, worker.name, worker.retry_after, "0-0", count: 1)
+      Store.xautoclaim!(@stream, @group, worker.name, worker.retry_after, "0-0", count: 1)
 
     List.first(entries)
   end
 
   defp new(worker) do
-    case FerricStore.xreadgroup!(@group, worker.name, %{@stream => ">"}, count: 1, block: @wait) do
+    case Store.xreadgroup!(@group, worker.name, %{@stream => ">"}, count: 1, block: @wait) do
       %{@stream => [job]} -> job
       _none -> nil
     end
@@ -79,21 +83,21 @@ defmodule Embedding.Jobs do
   end
 
   defp done(id) do
-    FerricStore.pipeline(fn ->
-      FerricStore.xack!(@stream, @group, id)
-      FerricStore.xdel!(@stream, id)
+    Store.pipeline(fn ->
+      Store.xack!(@stream, @group, id)
+      Store.xdel!(@stream, id)
     end)
   end
 
   # A slow worker's job is given to another one too, which may have finished it or put it aside.
   defp put_aside_if_hopeless(id, bytes) do
     {:ok, _result} =
-      FerricStore.transaction(fn ->
+      Store.transaction(fn tx ->
         with [{_id, _worker, _idle, attempts}] when attempts >= @attempts <-
-               FerricStore.xpending_range!(@stream, @group, id, id, 1) do
-          FerricStore.rpush!(@failed, bytes)
-          FerricStore.xack!(@stream, @group, id)
-          FerricStore.xdel!(@stream, id)
+               Store.xpending_range!(@stream, @group, id, id, 1, store: tx) do
+          Store.rpush!(@failed, bytes, store: tx)
+          Store.xack!(@stream, @group, id, store: tx)
+          Store.xdel!(@stream, id, store: tx)
         end
       end)
   end

@@ -1,0 +1,3 @@
+import Config
+
+config :embedding, Embedding.Store, data_dir: "data"
