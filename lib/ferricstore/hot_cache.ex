@@ -37,6 +37,8 @@ defmodule FerricStore.HotCache do
   @typedoc "The `FerricStore` functions that can use the cache."
   @type kind :: :get | :fetch | :hgetall
 
+  @type decode :: (reply :: term(), options :: keyword() -> term())
+
   @typedoc "The store option `:cache`."
   @type options :: [max_bytes: non_neg_integer(), prefixes: [binary()]]
 
@@ -103,50 +105,66 @@ defmodule FerricStore.HotCache do
   end
 
   @doc """
-  Reads a key and returns the reply as converted by `decode`. Uses the cache if `cache: true` is set
-  or the key has a cached prefix. Also accepts the options common to all commands. A value is cached
-  only if `stays?` confirms that nothing but a command can change it.
+  Reads a key and returns the reply as converted by `decode`, which also gets the options. Uses the
+  cache if `cache: true` is set or the key has a cached prefix. Also accepts the options common to
+  all commands. A value is cached only if `stays?` confirms that nothing but a command can change it.
   """
-  @spec read(kind(), Argument.t(), keyword(), (term() -> term()), (term() -> boolean())) :: term()
-  def read(kind, key, options, decode, stays? \\ fn _value -> true end) do
-    case wishes(options) do
-      {wanted?, {store, database, :infinity}} ->
-        key = Argument.to_binary(key)
+  @spec read(kind(), Argument.t(), keyword(), decode() | nil, (term() -> boolean()) | nil) ::
+          term()
+  def read(kind, key, options, decode \\ nil, stays? \\ nil) do
+    request = {kind, Argument.to_binary(key), options, decode, stays?}
+    {store, database, :infinity} = Scope.defaults()
+    with_options(options, request, store, database, nil)
+  end
 
-        case Store.lookup(store) do
-          # A transaction has to watch what it reads.
-          {handle, _owner, %{cache: cache}} = entry ->
-            if cache != nil and wanted?(wanted?, cache, key) and not Scope.any?() do
-              id = {key, kind, database}
+  # Most calls have only these options. They are spared the general validation.
+  defp with_options([], request, store, database, wanted?),
+    do: read_at(request, store, database, wanted?)
 
-              with :miss <- find(cache, store, handle, id) do
-                :counters.add(cache.reads, @misses, 1)
-                load = fn -> decode.(Scope.run(store, entry, database, [command(kind), key])) end
-                fill(cache, {store, handle}, id, load, stays?)
-              end
-            else
-              decode.(Scope.run(store, entry, database, [command(kind), key]))
-            end
+  defp with_options([{:store, store} | rest], request, FerricStore, database, wanted?)
+       when is_atom(store),
+       do: with_options(rest, request, store, database, wanted?)
 
-          :unavailable ->
-            Store.unavailable(store)
+  defp with_options([{:cache, wanted?} | rest], request, store, database, nil),
+    do: with_options(rest, request, store, database, wanted?)
+
+  defp with_options(_others, {kind, _key, options, _decode, _stays?} = request, _, _, _) do
+    options = if kind == :fetch, do: Embedded.Terms.without_trust(options), else: options
+    {wanted?, target} = Keyword.pop(options, :cache)
+    {store, database, timeout} = Embedded.resolve(target)
+    Deadline.within(timeout, fn -> read_at(request, store, database, wanted?) end)
+  end
+
+  defp read_at({kind, key, _options, _decode, stays?} = request, store, database, wanted?) do
+    case Store.lookup(store) do
+      # A transaction has to watch what it reads.
+      {handle, _owner, %{cache: cache}} = entry ->
+        if cache != nil and wanted?(wanted?, cache, key) and not Scope.any?() do
+          id = {key, kind, database}
+
+          with :miss <- find(cache, store, handle, id) do
+            :counters.add(cache.reads, @misses, 1)
+
+            fill(
+              cache,
+              {store, handle},
+              id,
+              fn -> load(request, store, entry, database) end,
+              stays?
+            )
+          end
+        else
+          load(request, store, entry, database)
         end
 
-      {_wanted?, {_store, _database, timeout}} ->
-        options = Keyword.delete(options, :timeout)
-        Deadline.within(timeout, fn -> read(kind, key, options, decode, stays?) end)
+      :unavailable ->
+        Store.unavailable(store)
     end
   end
 
-  # Most calls have no options, or these.
-  defp wishes([]), do: {nil, Scope.defaults()}
-  defp wishes(cache: wanted?), do: {wanted?, Scope.defaults()}
-  defp wishes([store: _store] = target), do: {nil, Embedded.resolve(target)}
-  defp wishes(store: store, cache: wanted?), do: {wanted?, Embedded.resolve(store: store)}
-
-  defp wishes(options) do
-    {wanted?, target} = Keyword.pop(options, :cache)
-    {wanted?, Embedded.resolve(target)}
+  defp load({kind, key, options, decode, _stays?}, store, entry, database) do
+    reply = Scope.run(store, entry, database, [command(kind), key])
+    if decode, do: decode.(reply, options), else: reply
   end
 
   defp wanted?(nil, %{prefixes: []}, _key), do: false
@@ -218,7 +236,7 @@ defmodule FerricStore.HotCache do
     version = local(handle, id)
     value = load.()
 
-    if version != nil and keeps?(value) and stays?.(value) and
+    if version != nil and keeps?(value) and (stays? == nil or stays?.(value)) and
          current?(store, handle, id, version) do
       bytes = bytes(value) + byte_size(key) + @overhead
       young = :atomics.get(cache.state, @young)

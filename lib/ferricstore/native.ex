@@ -544,8 +544,8 @@ defmodule FerricStore.Native do
   defnif call_dirty(session, arguments)
 
   @doc """
-  As `call/2`, on one of the store's workers. The outcome arrives as `{reference, outcome}`. Returns
-  `nil` if the session has ended.
+  As `call/2`, on one of the store's workers. The outcome arrives as `{reference, outcome}`, with
+  `{:pairs, list}` in place of each map. Returns `nil` if the session has ended.
   """
   @spec call_long(session(), command(), reference()) :: reference() | nil
   defnif call_long(session, arguments, reference)

@@ -73,10 +73,11 @@ defmodule FerricStore.Term do
   """
   @spec put(key(), term(), keyword()) :: term()
   def put(key, term, options \\ []) do
-    if Enum.any?([:ifeq, :ifne], &Keyword.has_key?(Argument.options!(options), &1)),
+    if Keyword.has_key?(Argument.options!(options), :ifeq) or Keyword.has_key?(options, :ifne),
       do: raise(ArgumentError, ":ifeq and :ifne compare bytes; use cas/4 to compare terms")
 
-    Codec.run(options, :term, &FerricStore.put(key, term, &1))
+    with reply when reply != :ok <- FerricStore.put!(key, term, Terms.without_trust(options)),
+         do: Codec.decode(reply, :term, options)
   end
 
   @doc "Stores a term unless the key exists, and returns whether it did. Takes expiry options."
@@ -103,11 +104,10 @@ defmodule FerricStore.Term do
   @doc "Returns the term, or the option `:default` if the key does not exist. Takes `:cache`."
   @spec get(key(), keyword()) :: term()
   def get(key, options \\ []) do
-    {default, options} = Keyword.pop(Argument.options!(options), :default)
-
-    case fetch(key, options) do
+    case Terms.fetch(Argument.key(key), Keyword.delete(Argument.options!(options), :default)) do
       {:ok, term} -> term
-      :error -> default
+      :error -> options[:default]
+      {:error, message} -> raise Error, message
     end
   end
 

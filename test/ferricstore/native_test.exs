@@ -35,6 +35,14 @@ defmodule FerricStore.NativeTest do
     assert Native.session_close(session) == :ok
   end
 
+  test "a worker returns large and nested maps" do
+    at = [store: start_store(data_dir: :memory)]
+    fields = Map.new(1..5_000, &{"field #{&1}", String.duplicate("v", 200)})
+    5_000 = FerricStore.hset("hash", fields, at)
+    commands = [~w(KEYS *), ~w(HGETALL hash)]
+    assert FerricStore.pipeline(commands, [atomic: true] ++ at) == [["hash"], fields]
+  end
+
   describe "a normal scheduler" do
     setup do
       store = start_store()

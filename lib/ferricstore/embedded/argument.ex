@@ -169,6 +169,7 @@ defmodule FerricStore.Embedded.Argument do
   """
   @spec options(keyword(), [atom()]) :: {[binary()], FerricStore.Embedded.target()}
   def options([], _allowed), do: {[], []}
+  def options([store: _store] = target, _allowed), do: {[], target}
 
   def options(options, allowed) do
     {target, rest} = split(options)

@@ -90,7 +90,7 @@ defmodule FerricStore.Embedded.Hashes do
       is_list(times) and Enum.all?(times, &(&1 == :infinity))
     end
 
-    HotCache.read(:hgetall, key, options, & &1, stays?)
+    HotCache.read(:hgetall, key, options, nil, stays?)
   end
 
   @doc """

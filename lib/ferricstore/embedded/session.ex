@@ -312,9 +312,9 @@ defmodule FerricStore.Embedded.Session do
       :ended ->
         {ended(place), 0}
 
-      outcome ->
-        if match?({_reply, _position, :dirty}, outcome), do: end_if_hung_up(session)
-        settle(outcome, place, arguments)
+      {reply, position, next} ->
+        if next == :dirty, do: end_if_hung_up(session)
+        settle({with_maps(reply), position, next}, place, arguments)
     end
   end
 
@@ -368,6 +368,14 @@ defmodule FerricStore.Embedded.Session do
           else: await_worker(call, reference, @cancel_interval_ms, reason)
     end
   end
+
+  defp with_maps({:pairs, pairs}),
+    do: Map.new(pairs, fn {key, value} -> {with_maps(key), with_maps(value)} end)
+
+  defp with_maps(list) when is_list(list),
+    do: if(Enum.all?(list, &is_binary/1), do: list, else: Enum.map(list, &with_maps/1))
+
+  defp with_maps(other), do: other
 
   defp ended({_store, _database, _handle, session} = place) do
     error = if Native.is_in_doubt(session), do: Table.error(:stopped_in_doubt), else: stopped()

@@ -144,7 +144,7 @@ defmodule FerricStore.Embedded.Strings do
       "Ada"
   """
   @spec get(key(), keyword()) :: binary() | nil | error()
-  def get(key, options \\ []), do: HotCache.read(:get, key, options, & &1)
+  def get(key, options \\ []), do: HotCache.read(:get, key, options)
 
   @doc """
   Returns the value of `key` and deletes it.
@@ -422,6 +422,8 @@ defmodule FerricStore.Embedded.Strings do
 
   # Here `false` is a value to compare with, and `nil` must raise: dropping either, as other options
   # do, would make the write unconditional.
+  defp as_operands([store: _store] = target), do: target
+
   defp as_operands(options) do
     Enum.map(options, fn
       {name, value} when name in @comparisons -> {name, Argument.to_binary(value)}

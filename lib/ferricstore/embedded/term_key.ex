@@ -38,7 +38,18 @@ defmodule FerricStore.Embedded.TermKey do
       <<131, 104, 2, 119, 2, "id", 97, 7>>
   """
   @spec encode(term()) :: binary()
-  def encode(term), do: term |> map_sets(&set/1) |> encode(:utf8)
+  def encode(term) do
+    if is_tuple(term) and flat?(term, tuple_size(term)),
+      do: encode(term, :utf8),
+      else: term |> map_sets(&set/1) |> encode(:utf8)
+  end
+
+  defp flat?(_tuple, 0), do: true
+
+  defp flat?(tuple, count) do
+    last = elem(tuple, count - 1)
+    (is_atom(last) or is_number(last) or is_binary(last)) and flat?(tuple, count - 1)
+  end
 
   @doc "Turns a decoded key into the term that this version of Elixir would have encoded."
   @spec restore(term()) :: term()
@@ -87,7 +98,7 @@ defmodule FerricStore.Embedded.TermKey do
   defp encode(term, atoms), do: IO.iodata_to_binary([@version | write(term, atoms)])
 
   defp write(term, _atoms) when is_binary(term), do: [<<@binary, byte_size(term)::32>>, term]
-  defp write(term, _atoms) when term in 0..255, do: <<@small_integer, term>>
+  defp write(term, _atoms) when term in 0..255, do: [@small_integer, term]
   defp write(term, _atoms) when term in -0x80000000..0x7FFFFFFF, do: <<@integer, term::32>>
   defp write(term, _atoms) when is_float(term), do: <<@float, term::float-64>>
   defp write(term, atoms) when is_atom(term), do: atom(Atom.to_string(term), atoms)
@@ -105,7 +116,7 @@ defmodule FerricStore.Embedded.TermKey do
   end
 
   defp write(term, atoms) when is_tuple(term) do
-    elements = for element <- Tuple.to_list(term), do: write(element, atoms)
+    elements = write_all(Tuple.to_list(term), atoms)
     [header(tuple_size(term), @small_tuple, @large_tuple) | elements]
   end
 
@@ -134,7 +145,10 @@ defmodule FerricStore.Embedded.TermKey do
     end
   end
 
-  defp header(size, small, _large) when size < 256, do: <<small, size>>
+  defp write_all([], _atoms), do: []
+  defp write_all([term | rest], atoms), do: [write(term, atoms) | write_all(rest, atoms)]
+
+  defp header(size, small, _large) when size < 256, do: [small, size]
   defp header(size, _small, large), do: <<large, size::32>>
 
   defp atom(name, :latin1) do
@@ -145,7 +159,7 @@ defmodule FerricStore.Embedded.TermKey do
   end
 
   defp atom(name, :utf8) when byte_size(name) < 256,
-    do: [<<@small_utf8_atom, byte_size(name)>>, name]
+    do: [@small_utf8_atom, byte_size(name), name]
 
   defp atom(name, :utf8), do: [<<@utf8_atom, byte_size(name)::16>>, name]
 

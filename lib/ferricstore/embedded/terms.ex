@@ -63,7 +63,7 @@ defmodule FerricStore.Embedded.Terms do
   """
   @spec fetch(key(), keyword()) :: {:ok, term()} | :error | error()
   def fetch(key, options \\ []) do
-    case HotCache.read(:fetch, key, without_trust(options), &decode(&1, options)) do
+    case HotCache.read(:fetch, key, options, &__MODULE__.decode/2) do
       nil -> :error
       {:error, message} -> {:error, message}
       term -> term
@@ -176,6 +176,7 @@ defmodule FerricStore.Embedded.Terms do
   @doc false
   @spec without_trust(keyword()) :: keyword()
   def without_trust([]), do: []
+  def without_trust([store: _store] = target), do: target
 
   def without_trust(options) do
     case Keyword.pop(Argument.options!(options), :trust_stored_terms) do

@@ -4,6 +4,7 @@ rustler::atoms! {
     ok,
     error,
     nil,
+    pairs,
     // HTTP
     http,
     json,

@@ -1,6 +1,7 @@
 //! Replies as Erlang terms, for the embedded API.
 
 use ferric_resp::Value;
+use rustler::thread::is_scheduler_thread;
 use rustler::{Encoder, Env, Error, NewBinary, NifResult, Term};
 
 use crate::atoms;
@@ -39,6 +40,11 @@ fn term<'a>(env: Env<'a>, value: &Value<&[u8]>) -> Term<'a> {
         Value::Double(number) => double(env, *number),
         Value::Array(items) | Value::Set(items) | Value::Push(items) => {
             items.iter().map(|item| term(env, item)).collect::<Vec<_>>().encode(env)
+        }
+        // The VM crashes if it sorts the keys of a large map on a thread that is not its own.
+        Value::Map(pairs) if !is_scheduler_thread() => {
+            let pairs = pairs.iter().map(|(key, value)| (term(env, key), term(env, value)));
+            (atoms::pairs(), pairs.collect::<Vec<_>>()).encode(env)
         }
         Value::Map(pairs) => {
             let keys: Vec<_> = pairs.iter().map(|(key, _)| term(env, key)).collect();
