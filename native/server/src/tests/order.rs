@@ -523,3 +523,18 @@ fn keys_keeps_its_scan_while_a_woken_worker_takes_its_job() {
         assert_eq!(reply, "*1\r\n$6\r\nactive\r\n");
     });
 }
+
+#[test]
+fn a_transaction_restarts_for_a_key_that_was_held_when_it_got_its_time() {
+    let fixture = crate::testing::Fixture::new();
+    let shard = ferric_commands::slot::shard_of(b"k", fixture.server.shards());
+    let mut script = fixture.server.engine().enter(1);
+    script.begin_with_keys(&[b"k"]).expect("a free key");
+    let mut exec = fixture.server.engine().enter(1);
+    exec.begin(Some(&mut [shard].into_iter())).expect("a free shard");
+    script.roll_back();
+
+    let [other, held] = [&b"{k}2"[..], b"k"].map(|name| exec.key(0, shard, name));
+    assert!(exec.acquire(&other).is_ok());
+    assert!(exec.acquire(&held).is_err() && exec.needs_more_shards());
+}

@@ -29,7 +29,7 @@ pub use listers::NameFilter;
 use listing::ListingChanges;
 pub(crate) use listing::{Listed, ListingChange};
 pub(crate) use names::{Name, NameLimit, Names};
-pub(crate) use reservation::{Reserved, Scope};
+pub(crate) use reservation::{Parts, Reserved, Scope};
 pub(crate) use unsettled::Hidden;
 pub use unsettled::Promise;
 pub(crate) use view::{NO_BATCH, View};

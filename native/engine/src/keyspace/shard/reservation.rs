@@ -51,8 +51,9 @@ pub(crate) struct Reservation {
     last_expiry_ms: AtomicU64,
 }
 
-#[derive(Default)]
-struct Parts {
+/// What is reserved at one moment.
+#[derive(Clone, Default)]
+pub(crate) struct Parts {
     is_whole: bool,
     /// The sorted hashes of the keys of each long command.
     keys: Vec<Arc<[u32]>>,
@@ -65,7 +66,7 @@ impl Parts {
         self.is_whole || self.keys_overlap(scope)
     }
 
-    fn keys_overlap(&self, scope: Scope<'_>) -> bool {
+    pub(crate) fn keys_overlap(&self, scope: Scope<'_>) -> bool {
         self.long_keys_overlap(scope)
             || match scope {
                 Scope::Keys(hashes) => hashes.iter().any(|hash| self.held_keys.contains(hash)),
@@ -181,6 +182,12 @@ impl Shard {
         debug_assert!(!parts.overlap(Scope::Keys(&[hash])));
         parts.held_keys.push(hash);
         self.view.reservation.held.store(true, Ordering::Release);
+    }
+
+    /// What is reserved now, if anything.
+    #[inline]
+    pub(crate) fn reserved_parts(&self) -> Option<Parts> {
+        self.is_reserved().then(|| self.view.reservation.parts.lock().clone())
     }
 
     /// Whether keys of `scope` are held, or reserved by a long command.

@@ -21,6 +21,18 @@ pub struct Suspended {
 }
 
 impl Access<'_> {
+    /// Sets the time of a transaction's next commands, and returns the one to restore before it
+    /// ends. Stored keys still expire by the real time, because others may have seen that.
+    pub fn replace_command_time(&mut self, now_ms: u64) -> u64 {
+        std::mem::replace(&mut self.clock_ms, now_ms)
+    }
+
+    /// The time by which pending writes expire.
+    #[inline]
+    pub(super) fn pending_clock_ms(&self) -> u64 {
+        self.now_ms.min(self.clock_ms)
+    }
+
     /// Gives a transaction that has just begun these writes. It must not be committed.
     pub fn resume_writes(&mut self, writes: Suspended) {
         let Some(transaction) = &mut self.transaction else { return };

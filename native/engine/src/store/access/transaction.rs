@@ -31,7 +31,7 @@ use crate::format::error::{Contended, ReadError, WriteError};
 use crate::format::meta::{Change as ChangeKind, Meta};
 use crate::keyspace::missing::Part;
 use crate::keyspace::object::Malformed;
-use crate::keyspace::shard::{Hidden, Reserved, Scope, Shard};
+use crate::keyspace::shard::{Hidden, Parts, Reserved, Scope, Shard};
 use crate::keyspace::working_set::WorkingSet;
 use crate::store::core::Core;
 
@@ -57,6 +57,9 @@ pub(super) struct Transaction<'e> {
     pub(super) waits: bool,
     /// Its shard reservations, from the first wait on.
     reserved: Vec<Reserved>,
+    /// What others had reserved when it got its time. They can release a key without its shard's
+    /// lock, and may have seen a later time by then.
+    taken: Vec<Parts>,
     /// The hashes of the keys that it has used; `None` if it may depend on others too.
     used: Option<Vec<u32>>,
     /// Whether it has borrowed objects, and how often it has returned some to release its locks.
@@ -103,6 +106,7 @@ impl<'e> Transaction<'e> {
             hidden: Vec::new(),
             waits: false,
             reserved: Vec::new(),
+            taken: Vec::new(),
             used,
             has_tentative: false,
             pauses: 0,
@@ -138,6 +142,9 @@ impl<'e> Transaction<'e> {
                 self.has_met_reserved_key |= shard.is_some();
                 return Err(Contended);
             }
+        }
+        if self.taken.iter().any(|parts| parts.keys_overlap(scope)) {
+            return Err(self.note_conflict());
         }
         if self.used.is_some() {
             self.note_used(scope);
@@ -343,7 +350,9 @@ impl<'e> Access<'e> {
                 shards
             }
         };
-        self.open(Box::new(Transaction::new(shards, used)));
+        let mut transaction = Box::new(Transaction::new(shards, used));
+        transaction.taken.extend(transaction.shards.iter().filter_map(|it| it.1.reserved_parts()));
+        self.open(transaction);
         Ok(())
     }
 
@@ -495,7 +504,7 @@ impl<'e> Access<'e> {
     pub(super) fn pending_of(&self, space: u16) -> PendingSpace {
         match &self.transaction {
             None => PendingSpace { space, emptied: false, more: 0, live: 0 },
-            Some(transaction) => transaction.pending_of(space, self.now_ms),
+            Some(transaction) => transaction.pending_of(space, self.pending_clock_ms()),
         }
     }
 
@@ -509,13 +518,14 @@ impl<'e> Access<'e> {
     /// transaction.
     pub(super) fn visit_pending(&self, space: u16, visit: &mut dyn FnMut(&[u8], Entry<'_>)) {
         self.changes_of(space)
-            .filter(|change| change.is_live(self.now_ms))
+            .filter(|change| change.is_live(self.pending_clock_ms()))
             .for_each(|change| visit(change.key().bytes, change.entry()));
     }
 
     /// The `number`-th live key, from 0, with a pending write in the key space.
     pub(super) fn live_pending(&self, space: u16, number: u64) -> Option<Vec<u8>> {
-        let mut live = self.changes_of(space).filter(|change| change.is_live(self.now_ms));
+        let mut live =
+            self.changes_of(space).filter(|change| change.is_live(self.pending_clock_ms()));
         Some(live.nth(number as usize)?.key().bytes.to_vec())
     }
 
@@ -572,7 +582,7 @@ impl<'e> Locked<'_, 'e> {
         key: &Key<'_>,
         place: usize,
     ) -> Result<Option<Entry<'_>>, ReadError> {
-        let (core, now_ms) = (self.access.core, self.access.now_ms);
+        let (core, now_ms) = (self.access.core, self.access.pending_clock_ms());
         let change = self.transaction().pending.at(place);
         if !change.is_live(now_ms) {
             return Ok(None);
@@ -591,7 +601,7 @@ impl<'e> Locked<'_, 'e> {
 
     /// [`Locked::value_info`] of a pending value.
     pub(super) fn pending_info(&mut self, place: usize) -> Option<ValueInfo> {
-        let now_ms = self.access.now_ms;
+        let now_ms = self.access.pending_clock_ms();
         let change = self.transaction().pending.at(place);
         change.is_live(now_ms).then_some(ValueInfo {
             meta: change.meta,
