@@ -215,6 +215,7 @@ defmodule FerricStore.Term do
 
     {expiry, target} = Argument.options(Terms.without_trust(options), [:ex, :px, :exat, :pxat])
     {once, target} = Keyword.pop(target, :once)
+    check_expiry!(expiry)
 
     step = fn bytes ->
       {result, action} = decide.(if bytes, do: Codec.decode(bytes, :term, options), else: missing)
@@ -222,6 +223,18 @@ defmodule FerricStore.Term do
     end
 
     target |> Embedded.at(&apply_change(&1, key, step, once)) |> Error.untag!()
+  end
+
+  # The commit would find the mistake only after it has applied the writes of the function.
+  defp check_expiry!([]), do: :ok
+
+  defp check_expiry!(expiry) do
+    with [_unit, time] <- expiry,
+         {count, ""} when count > 0 and count < 1.0e15 <- Integer.parse(time) do
+      :ok
+    else
+      _invalid -> raise ArgumentError, "an update takes one expiry option, with a positive time"
+    end
   end
 
   defp apply_change(site, key, step, nil), do: Optimistic.update(site, ["GET", key], step)

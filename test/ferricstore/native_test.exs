@@ -43,6 +43,15 @@ defmodule FerricStore.NativeTest do
     assert FerricStore.pipeline(commands, [atomic: true] ++ at) == [["hash"], fields]
   end
 
+  test "a writer that waits for its set's conversion to pages is woken" do
+    at = [store: start_store(max_memory: "16mb"), timeout: max_wait()]
+
+    for batch <- 1..70 do
+      members = for n <- 1..1_000, do: String.pad_trailing("#{batch}:#{n}", 155)
+      assert FerricStore.sadd("set", members, at) == 1_000
+    end
+  end
+
   describe "a normal scheduler" do
     setup do
       store = start_store()

@@ -61,6 +61,25 @@ defmodule FerricStore.TransactionTest do
         do: assert(Enum.sort(FerricStore.smembers(key, at) ++ gone) == Enum.sort(members))
   end
 
+  test "time passes between a transaction's commands as it does outside", %{at: at} do
+    :ok = FerricStore.set("limit", 1, [ex: 3600] ++ at)
+    1 = FerricStore.rpush("old", String.duplicate("x", 20_000), at)
+    script = "redis.call('INCR', KEYS[1]) return redis.call('PTTL', KEYS[1])"
+
+    body = fn tx ->
+      assert run_number() == 1
+      assert FerricStore.eval(script, ["limit"], [], store: tx) > 0
+      for key <- ~w(old new again), do: FerricStore.rpush(key, "a", store: tx)
+      for key <- ~w(old new again), do: FerricStore.pexpire(key, 5, store: tx)
+      wait_until(fn -> FerricStore.exists(~w(old new again), store: tx) == 0 end)
+      FerricStore.rpush("again", "b", store: tx)
+    end
+
+    assert FerricStore.transaction(body, at) == {:ok, 1}
+    assert Enum.sort(FerricStore.keys("*", at)) == ~w(again limit)
+    assert FerricStore.lrange("again", 0, -1, at) == ["b"]
+  end
+
   test "a write whose reply has changed by the commit runs the function again", %{at: at} do
     body = fn tx ->
       FerricStore.incr("own", store: tx)
@@ -169,6 +188,7 @@ defmodule FerricStore.TransactionTest do
     assert FerricStore.ttl("n", at) in 3000..3600
     error = assert_raise FerricStore.Error, fn -> Term.update("other", 1, & &1, options) end
     assert error.reason == :id_reused
+    assert_raise ArgumentError, fn -> Term.update("n", 1, & &1, [ex: 0] ++ at) end
   end
 
   test "a call in an update's function reaches the store and database that it names", %{at: at} do

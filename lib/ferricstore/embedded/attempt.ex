@@ -146,6 +146,8 @@ defmodule FerricStore.Embedded.Attempt do
         case Table.name(error) do
           name when name in [:leader_changed, :deposed] -> restart(site)
           :stopped_in_doubt -> fail(site, Session.stopped())
+          :sync_timeout -> fail(site, Table.error(:command_timeout))
+          :log_failed -> fail(site, {:error, "MISCONF a key's last write cannot be synced"})
           _other -> fail(site, error)
         end
     end

@@ -18,7 +18,7 @@ defmodule FerricStore.Embedded.Scripts do
       iex> FerricStore.eval("return {1, 'two'}")
       [1, "two"]
 
-  Inside `transaction/2`, a script returns `:queued` and runs once, at the commit.
+  Inside `transaction/2`, a script's writes take effect at the commit.
   """
   @spec eval(String.t(), [key()], [Argument.t()], options()) :: term() | error()
   def eval(script, keys \\ [], arguments \\ [], options \\ []),

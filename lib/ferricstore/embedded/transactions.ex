@@ -42,9 +42,10 @@ defmodule FerricStore.Embedded.Transactions do
   A call in `fun` that names the same store and database is part of the transaction too, so helper
   functions need not be given it. Calls to other stores or databases, and calls of other processes,
   take effect at once. `lock/3` and the functions that change subscriptions raise. Messages are
-  published at the commit, and TTLs count from there.
+  published at the commit, but a TTL counts from its call.
 
-  Transactions nest. A rollback or exception in the inner one discards only its own writes:
+  Transactions nest. A rollback or exception in the inner one discards only its own writes, whereas
+  a failed command always ends the outermost:
 
       iex> FerricStore.transaction(fn tx ->
       ...>   FerricStore.set("outer", 1, store: tx)

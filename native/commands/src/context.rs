@@ -54,9 +54,6 @@ pub trait Caller {
         false
     }
 
-    /// The time for a new stream ID, if the client has already been shown the reply.
-    fn previewed_at_ms(&self) -> Option<u64>;
-
     /// Whether other servers may repeat this store's log.
     fn serves_replicas(&self) -> bool;
 

@@ -25,6 +25,7 @@ pub mod tools;
 
 pub use base::account;
 pub use base::clock::{Clock, ManualClock, SystemClock};
+pub use base::interrupt::Interruptible;
 pub use base::prefetch::{prefetch, prefetch_all};
 pub use base::sort;
 pub use base::tuning::Tuning;

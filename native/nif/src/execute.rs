@@ -366,7 +366,7 @@ fn finish<'a>(
     let next = next_term(env, session, &progress.next);
     match progress.next {
         Next::Busy => waiting::for_space(env, engine),
-        Next::Cold => waiting::for_records(env, engine, progress.missing),
+        Next::Cold => waiting::for_records(env, engine, progress.missing, client.store.messenger),
         Next::Waiting => waiting::for_job(env, session, client.store.messenger),
         Next::Control(Control::Block(_)) => waiting::for_key(env, session),
         _ => {}

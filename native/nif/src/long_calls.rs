@@ -4,6 +4,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use ferric_engine::Interruptible;
 use ferric_server::clients;
 use ferric_server::errors::OwnError;
 use rustler::{Atom, Encoder, Env, NifResult, OwnedEnv, Resource, ResourceArc, Term};
@@ -45,6 +46,8 @@ fn call_long<'a>(
         if !shared.cancellation.forbid() {
             return;
         }
+        let watched = Arc::clone(&shared);
+        let _reads = Interruptible::begin(Box::new(move || watched.cancellation.is_cancelled()));
         let message = response.run(|env| {
             let run = || request.run(|own| run_one(env, &client, command.load(own), true));
             let outcome = catch_unwind(AssertUnwindSafe(run)).ok().and_then(Result::ok);

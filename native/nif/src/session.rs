@@ -108,6 +108,7 @@ impl Client {
         self.release_if_ended(env);
         if let Some(shared) = self.shared.upgrade() {
             shared.kill();
+            shared.cancellation.cancel();
             self.store.server().node.scripts.running.cancel(self.id);
         }
     }

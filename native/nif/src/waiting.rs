@@ -10,6 +10,7 @@
 use std::cell::RefCell;
 
 use ferric_engine::{Engine, Failure, Lsn, Missing};
+use ferric_server::job::Waker;
 use ferric_server::listeners::{Ask, Request};
 use ferric_server::{MailCallback, MailEvent, Session};
 use rustler::env::SavedTerm;
@@ -204,6 +205,14 @@ fn note(change: impl FnOnce(&mut Notifications)) {
     PENDING.with(|pending| change(&mut pending.borrow_mut()));
 }
 
+/// For a wait that any thread can end, also one that never reports the end of a batch.
+fn delivering(messenger: LocalPid, notify: impl FnOnce() + Send + 'static) -> Waker {
+    Box::new(move || {
+        notify();
+        deliver(messenger);
+    })
+}
+
 fn note_single(pid: LocalPid, message: Message) {
     note(|pending| pending.single.push((pid, message)));
 }
@@ -253,9 +262,10 @@ pub(crate) fn for_space(env: Env<'_>, engine: &Engine) {
 }
 
 /// Fetches records into memory, and notifies the calling process after the attempt.
-pub(crate) fn for_records(env: Env<'_>, engine: &Engine, missing: Missing) {
+pub(crate) fn for_records(env: Env<'_>, engine: &Engine, missing: Missing, messenger: LocalPid) {
     let pid = env.pid();
-    engine.fetch(missing, Box::new(move || note(|pending| pending.resident.push(pid))));
+    engine
+        .fetch(missing, delivering(messenger, move || note(|pending| pending.resident.push(pid))));
     // A closed store has already called the waiter.
     deliver_here(env);
 }
@@ -263,12 +273,8 @@ pub(crate) fn for_records(env: Env<'_>, engine: &Engine, missing: Missing) {
 /// Notifies the calling process when the job that its command started has finished.
 pub(crate) fn for_job(env: Env<'_>, session: &Session, messenger: LocalPid) {
     let pid = env.pid();
-    let notify = move || {
-        note(|pending| pending.done.push(pid));
-        // Jobs finish one at a time, so this batch is complete.
-        deliver(messenger);
-    };
-    if session.wait_for_job(Box::new(notify)).is_some() {
+    let notify = move || note(|pending| pending.done.push(pid));
+    if session.wait_for_job(delivering(messenger, notify)).is_some() {
         let _ = env.send(&pid, atoms::ferric_done());
     }
 }
@@ -346,17 +352,10 @@ pub(crate) fn call_again<'a>(
     let at_once = match awaited {
         WaitCondition::Space => engine.wait_for_space(Box::new(move |_| notify())).is_some(),
         WaitCondition::Records(missing) => {
-            engine.fetch(missing, Box::new(notify));
+            engine.fetch(missing, delivering(messenger, notify));
             false
         }
-        WaitCondition::Job => {
-            let notify = move || {
-                notify();
-                // Jobs finish one at a time, so this batch is complete.
-                deliver(messenger);
-            };
-            session.wait_for_job(Box::new(notify)).is_some()
-        }
+        WaitCondition::Job => session.wait_for_job(delivering(messenger, notify)).is_some(),
         WaitCondition::Key => session.on_unblocked(Box::new(notify)).is_some(),
     };
     // A closed store has already called the waiter.

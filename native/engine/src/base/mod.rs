@@ -4,6 +4,7 @@ pub mod account;
 pub(crate) mod clock;
 pub(crate) mod crc;
 pub(crate) mod deferred_free;
+pub(crate) mod interrupt;
 pub(crate) mod log_once;
 pub(crate) mod prefetch;
 pub(crate) mod probe;

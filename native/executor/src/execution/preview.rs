@@ -2,8 +2,8 @@
 //!
 //! A preview runs a command after the client's earlier writes, and rolls everything back, so nothing
 //! stays locked between two of them. The client then sends the writes with MULTI and EXEC, which is
-//! admitted, forwarded and logged like any other. Each write repeats the random choices of its
-//! preview there, and the transaction counts as a conflict unless it also repeats the reply.
+//! admitted, forwarded and logged like any other. Each write has the time and the random choices of
+//! its preview there, and the transaction counts as a conflict unless it also has the same reply.
 
 use ferric_commands::stored::MAX_KEYS;
 use ferric_commands::table::{CommandEntry, Flag, Trait, keys_of};
@@ -136,7 +136,11 @@ fn attempt(
     }
     ctx.reply.array(2);
     let (mark, written) = (ctx.reply.len(), ctx.access.pending_bytes());
-    let choices = Choices { seeds: ctx.caller.session.seeds, now_us: wall_clock_us() };
+    let choices = Choices {
+        seeds: ctx.caller.session.seeds,
+        now_ms: ctx.access.now_ms(),
+        now_us: wall_clock_us(),
+    };
     if let Err(fault) = run(ctx, choices, step.entry, step.args) {
         // Otherwise each key on disk would have all earlier writes repeated.
         let is_intact = ctx.access.pending_bytes() == written && step.used_keys().is_some();
@@ -211,7 +215,9 @@ fn run(
 ) -> Outcome {
     let seeds = std::mem::replace(&mut ctx.caller.session.seeds, choices.seeds);
     ctx.caller.session.previewed_at_us = Some(choices.now_us);
+    let now_ms = ctx.access.replace_command_time(choices.now_ms);
     let outcome = nested(ctx, entry, args);
+    ctx.access.replace_command_time(now_ms);
     ctx.caller.session.previewed_at_us = None;
     ctx.caller.session.seeds = seeds;
     outcome

@@ -50,10 +50,6 @@ impl Caller for Invocation<'_> {
         self.session.has_waited()
     }
 
-    fn previewed_at_ms(&self) -> Option<u64> {
-        self.session.previewed_at_us.map(|us| us / 1000)
-    }
-
     fn is_alone_in_transaction(&self) -> bool {
         self.session.running.once.call.is_some()
     }

@@ -203,7 +203,6 @@ pub fn xadd(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(size, MAX_COPY)?;
     ctx.bound(fields.len(), MAX_KEYS)?;
     let (key, lookup, now_ms) = (ctx.key(args[1]), Lookup::new(ctx), ctx.now_ms());
-    let now_ms = ctx.caller.previewed_at_ms().unwrap_or(now_ms);
     if options.token.is_some() {
         require_format_5(&lookup, "idempotent XADD")?;
         ctx.bound(args.iter().map(|arg| arg.len()).sum(), MAX_COPY)?;

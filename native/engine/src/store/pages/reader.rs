@@ -10,6 +10,7 @@ use ferric_runtime::time;
 
 use super::Urgency;
 use super::keys::{self, PageKey};
+use crate::base::interrupt::is_cancelled;
 use crate::format::address::{Region, region};
 use crate::format::record::compressed::decompress;
 use crate::format::record::in_memory::RecordRef;
@@ -167,6 +168,8 @@ impl<'e> PageReader<'e> {
     fn open(&mut self, id: PageId) -> Result<(), PageError> {
         if !self.blocks {
             self.pages_left = self.pages_left.checked_sub(1).ok_or(PageError::Long)?;
+        } else if is_cancelled() {
+            return Err(PageError::Closed);
         }
         let (key, mut tried) = (keys::of_page(id), Vec::new());
         for _ in 0..MAX_MOVES {

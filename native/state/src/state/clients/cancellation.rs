@@ -25,6 +25,10 @@ impl Cancellation {
         self.0.compare_exchange(ALLOWED, FORBIDDEN, SeqCst, SeqCst) != Err(CANCELLED)
     }
 
+    pub fn is_cancelled(&self) -> bool {
+        self.0.load(SeqCst) == CANCELLED
+    }
+
     /// Returns whether the command is cancelled now.
     pub fn cancel(&self) -> bool {
         self.0.compare_exchange(ALLOWED, CANCELLED, SeqCst, SeqCst) != Err(FORBIDDEN)

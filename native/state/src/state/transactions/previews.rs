@@ -16,6 +16,8 @@ const WRITE_BYTES: usize = size_of::<Previewed>() + 64;
 #[derive(Clone, Copy)]
 pub struct Choices {
     pub seeds: Seeds,
+    /// The time for TTLs and stream IDs, and the one that TIME shows.
+    pub now_ms: u64,
     pub now_us: u64,
 }
 
