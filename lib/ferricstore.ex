@@ -118,7 +118,8 @@ defmodule FerricStore do
 
   A call waits for as long as the store needs. Every function accepts `timeout: milliseconds`, after
   which it returns `{:error, "TIMEOUT …"}`. A script or another long command is cancelled then,
-  but a write that already waits for the disk may still take effect. A blocking command such as `blpop/3` ends as it does after its own timeout.
+  but a write that already waits for the disk may still take effect. A blocking command such as
+  `blpop/3` ends as it does after its own timeout.
 
   A result that you could not get again is never dropped. Once a write that returns more than `:ok`,
   such as `lpop/2` or `incr/2`, has taken effect, the call waits for the disk even past its timeout.

@@ -12,9 +12,9 @@ defmodule FerricStore.Embedded do
 
   @typedoc """
   The options that every function accepts: the name of a store or a transaction, the zero-based number
-  of one of its databases, and how many milliseconds the call may wait. Those that run one command also accept
-  `:once`, an id under which the call can be retried. `command/2`, the change feed, exports and
-  migrations accept `:group`, the ID of one group of a sharded cluster.
+  of one of its databases, and how many milliseconds the call may wait. Those that run one command
+  also accept `:once`, an id under which the call can be retried. `command/2`, the change feed,
+  exports and migrations accept `:group`, the ID of one group of a sharded cluster.
   """
   @type target :: [
           store: Store.name() | Transaction.t(),

@@ -76,7 +76,8 @@ defmodule FerricStore.Store do
       callers, including this application
     * `:audit` - where to record denied and administrative commands: `:log` or a file path
     * `:cache` - options of the ETS cache (see `FerricStore.get/2`): `:max_bytes`, which defaults to
-      half of the memory budget and at most 64 MiB, and `:prefixes` of keys that are always read through it
+      half of the memory budget and at most 64 MiB, and `:prefixes` of keys that are always read
+      through it
     * `:telemetry` - whether to emit events for this application's commands. See
       `FerricStore.Telemetry`
     * `:sandbox` - whether tests can check out private databases. See `FerricStore.Sandbox`

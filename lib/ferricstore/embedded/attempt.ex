@@ -144,11 +144,20 @@ defmodule FerricStore.Embedded.Attempt do
       # A preview has no effect, so its outcome is never in doubt.
       error ->
         case Table.name(error) do
-          name when name in [:leader_changed, :deposed] -> restart(site)
-          :stopped_in_doubt -> fail(site, Session.stopped())
-          :sync_timeout -> fail(site, Table.error(:command_timeout))
-          :log_failed -> fail(site, {:error, "MISCONF a key's last write cannot be synced"})
-          _other -> fail(site, error)
+          name when name in [:leader_changed, :deposed] ->
+            restart(site)
+
+          :stopped_in_doubt ->
+            fail(site, Session.stopped())
+
+          :sync_timeout ->
+            fail(site, Table.error(:command_timeout))
+
+          :log_failed ->
+            fail(site, {:error, "MISCONF the reply depends on a write that cannot be synced"})
+
+          _other ->
+            fail(site, error)
         end
     end
   end

@@ -3,7 +3,8 @@ defmodule FerricStore.Embedded.Session do
   Runs commands in the calling process: until they are done, whatever they have to wait for.
 
   A process has one session for each store and database that it uses, made when it first needs one and kept in its process
-  dictionary. The store ends it when the process ends, or when it closes. Nothing is shared between processes.
+  dictionary. The store ends it when the process ends, or when it closes. Nothing is shared between
+  processes.
 
   What a command waits for is told by a message with a reference that was made for this wait. The emulator looks for it
   only behind the place where the mailbox ended then, so a process with 100,000 messages waits no longer than an empty one.
