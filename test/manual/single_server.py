@@ -65,9 +65,9 @@ def damage(network: Network, pages: dict[str, Page]) -> None:
     server, shell = terminals(network)
     server.serve()
     shell.run("redis-cli -e SET lost to-be-corrupted", "redis-cli -e SET kept intact")
-    shell.run(*page.section("The scrub"))
+    check, repair, stat = page.section("Checking a store")
+    shell.run(repair, *page.section("The scrub"))
     server.interrupt()
-    check, stat = page.section("Checking a store")
     shell.run(check, stat)
 
     shell.run("grep -rl to-be-corrupted /data | xargs sed -i s/to-be-corrupted/TO-BE-CORRUPTED/")
