@@ -77,6 +77,38 @@ defmodule FerricStore.ClusterMovesTest do
     assert :ok = command(old, ~w(RENAME key:1 key:0))
   end
 
+  @tag slow: false
+  test "a transaction follows its slot to another group, and stays within it", nodes do
+    add_group(nodes)
+
+    moving = """
+    FerricStore.transaction(fn tx ->
+      FerricStore.publish("news", "first", store: tx)
+      first = FerricStore.incr("{a}1", store: tx)
+      move = fn -> FerricStore.Cluster.move("15495", 1) end
+      if move? and !Process.put(:moved, true), do: :ok = Task.await(Task.async(move), :infinity)
+      {first, FerricStore.incrby("{a}2", FerricStore.get("{a}1", store: tx), store: tx)}
+    end)
+    """
+
+    assert run(nodes.old, moving, move?: true) == {:ok, {1, 1}}
+    assert run(nodes.new, moving, move?: false) == {:ok, {2, 3}}
+
+    for node <- [nodes.old, nodes.new] do
+      for commands <- [
+            [~w(INCR {a}1), ~w(INCR b)],
+            [~w(MSET {a}1 0 b 0)],
+            [~w(INCR b), ~w(DBSIZE)]
+          ] do
+        code = "FerricStore.transaction(&FerricStore.pipeline(commands, store: &1))"
+        assert {:error, "CROSSSLOT " <> _} = run(node, code, commands: commands)
+      end
+
+      assert run(node, ~s/FerricStore.Term.update("a", 1, &(&1 + 1), once: "id")/) == 1
+      assert command(node, ~w(MGET {a}1 {a}2 b)) == ["2", "3", nil]
+    end
+  end
+
   test "the leader of a removed group fails the leader check", %{old: old, new: new} = nodes do
     probe = &call(&1, FerricStore.HTTP.HealthHandler, :check, [:leader, FerricStore, nil])
     add_group(nodes)
