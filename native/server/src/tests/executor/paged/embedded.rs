@@ -26,6 +26,9 @@ fn a_preview_sees_earlier_writes_after_their_pages_have_been_replaced() {
 
         assert_eq!(store.run("FERRICSTORE.PREVIEW k 0 HSETNX k new 1"), "*2\r\n:1\r\n:1\r\n");
         assert_eq!(store.run("FERRICSTORE.PREVIEW k 1 HLEN k"), "*2\r\n:2101\r\n:1\r\n");
+        // The root then holds too many changes, and writes them back.
+        store.run("CONFIG SET page-size 4000");
+        store.page_records();
         thread::sleep(Duration::from_secs(10));
         store.page_records();
         let reply = store.run(&format!("FERRICSTORE.PREVIEW k 1 HMGET k new {}", member(7)));
