@@ -317,13 +317,16 @@ defmodule FerricStore.Store do
     Process.flag(:trap_exit, true)
 
     messenger = Messenger.of(state.name)
-    state = Map.merge(state, %{handle: nil, messenger: messenger, paused: false, failed: false})
+    start(Map.merge(state, %{handle: nil, messenger: messenger, paused: false, failed: false}))
+  end
 
+  defp start(state) do
     if state.background or joins_later?(state) do
-      {:ok, state, {:continue, :open}}
+      {:ok, %{state | background: true}, {:continue, :open}}
     else
       case open(state) do
         {:ok, state} -> {:ok, state}
+        {:error, {:again, _message}} -> start(state)
         {:error, {kind, message}} -> {:stop, {kind, Advice.localize(message)}}
         {:exit, reason} -> {:stop, reason}
       end
@@ -351,7 +354,8 @@ defmodule FerricStore.Store do
     outcome =
       with :ok <- Native.close_engine(handle),
            :ok <- drop_reopen_requests(),
-           {:ok, _handle, opener} <- open_engine(%{cluster: Cluster.node(), store: handle}, name) do
+           {:ok, _handle, opener} <-
+             open_engine(%{cluster: Cluster.node(), store: handle, background: true}, name) do
         send(opener, :taken)
         change_status(name, :recovering, :open)
         {:ok, state}
@@ -455,7 +459,8 @@ defmodule FerricStore.Store do
          cluster = if(state.clustered, do: Cluster.node()),
          own = %{messenger: state.messenger, audit: state.audit != nil, cluster: cluster},
          options = engine |> Map.merge(own) |> Map.merge(state.secrets.()),
-         {:ok, handle, opener} <- open_engine(options, name),
+         {:ok, handle, opener} <-
+           open_engine(Map.put(options, :background, state.background), name),
          :ok <- check_audit(state.audit, opener) do
       Native.own(handle)
       :persistent_term.put({__MODULE__, name}, {handle, self(), parts(state)})
@@ -508,8 +513,9 @@ defmodule FerricStore.Store do
   defp open_for(owner, options, opening) do
     if options.cluster == nil or Cluster.await(options.cluster) == :ok do
       case open_natively(options, opening) do
-        # The node sets its corrupt store aside once a leader can restore it.
-        {:error, {:again, _message}} -> open_for(owner, options, opening)
+        # The node sets its corrupt store aside once a leader can restore it. A start does not
+        # wait for that here.
+        {:error, {:again, _message}} when options.background -> open_for(owner, options, opening)
         result -> hand_over(result, owner)
       end
     end
