@@ -36,6 +36,7 @@ defmodule FerricStore.Advice do
     "DURABILITY" => ":durability",
     "MAX_MEMORY" => ":max_memory",
     "PASSWORD" => ":password",
+    "S3_*" => ":s3",
     "SCRIPTING" => ":scripting"
   }
 
@@ -56,7 +57,7 @@ defmodule FerricStore.Advice do
   def in_elixir(message) do
     command = ~r/`(?:(?:bin\/)?ferricstore )?cluster ([a-z-]+(?: --abort)?)([^`]*)`/
     message = Regex.replace(command, message, &function/3)
-    Regex.replace(~r/FERRICSTORE_([A-Z_]+)(?:=(\w+))?/, message, &option/3)
+    Regex.replace(~r/FERRICSTORE_([A-Z0-9_*]+)(?:=(\w+))?/, message, &option/3)
   end
 
   defp function(whole, command, rest) do

@@ -90,7 +90,8 @@ defmodule FerricStore.HotCache do
   end
 
   @doc "Keeps a cache of the default size within half of the store's current memory budget."
-  @spec fit(t(), non_neg_integer()) :: :ok
+  @spec fit(t() | nil, non_neg_integer()) :: :ok
+  def fit(nil, _budget), do: :ok
   def fit(%{adapts?: false}, _budget), do: :ok
 
   def fit(%{state: state} = cache, budget) do

@@ -403,7 +403,7 @@ defmodule FerricStore.Store do
     figures = Native.stats(state.handle)
     if state.telemetry, do: Telemetry.figures(state.name, figures)
     {_handle, _owner, %{cache: cache}} = entry(state.name)
-    if cache, do: HotCache.fit(cache, figures.max_memory)
+    HotCache.fit(cache, figures.max_memory)
 
     case engine_status(figures) do
       {:failed, _reason} when state.failed ->

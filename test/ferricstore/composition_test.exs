@@ -176,7 +176,7 @@ defmodule FerricStore.CompositionTest do
     end
   end
 
-  defp exported, do: FerricStore.__info__(:functions) -- @apart
+  defp exported, do: FerricStore.__info__(:functions) -- [{:__families__, 0} | @apart]
 
   defp row_key({name, arity}, rows) do
     plain = name |> Atom.to_string() |> String.trim_trailing("!") |> String.to_atom()

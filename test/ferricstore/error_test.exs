@@ -19,6 +19,7 @@ defmodule FerricStore.ErrorTest do
     sync_timeout: {true, 503},
     leader_timeout: {true, 503},
     command_timeout: {false, 503},
+    conflict: {false, 503},
     stopped: {false, 503},
     disconnected: {false, 503},
     too_many_clients: {false, 429},

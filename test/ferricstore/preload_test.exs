@@ -14,6 +14,7 @@ defmodule FerricStore.PreloadTest do
   ]
   # Calls that only the compiler, an embedding application, `rpc` or `remote` makes.
   @on_demand [
+    {FerricStore.Bound.Generator, :elixir_quote},
     {FerricStore.Control.Session, IEx.Server},
     {FerricStore.Embedded.Family, :elixir_quote},
     {FerricStore.Embedded.Locks, :crypto},

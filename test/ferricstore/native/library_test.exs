@@ -11,31 +11,34 @@ defmodule FerricStore.Native.LibraryTest do
     busy_store = start_store()
     script = occupy_dirty_schedulers(busy_store)
 
-    # The unused session ends when the VM has released the term.
-    await(Task.async(fn -> store_sessions(Store.handle(store)) end))
-    assert connected(store) == 2
-    test = self()
+    {:ok, session} = Native.session(Store.handle(store), @peer)
+    {:ok, other} = Native.session(Store.handle(store), @peer)
+    :persistent_term.put(__MODULE__, session)
 
-    caller =
-      spawn_link(fn ->
-        {session, _unused} = :persistent_term.get(__MODULE__)
-        send(test, {:result, Native.call_dirty(session, ["PING"])})
-      end)
+    caller = queue(fn -> Native.call_dirty(:persistent_term.get(__MODULE__), ["PING"]) end)
+    unwrapped = queue(fn -> :ferricstore_nif.call_dirty(other, ["PING"]) end)
 
-    wait_until(fn -> in_dirty_call?(caller) end)
+    # Before it frees an erased term, the VM searches the stacks but not the registers.
+    assert on_stack?(caller, session)
+    refute on_stack?(unwrapped, other)
     :persistent_term.erase(__MODULE__)
-    wait_until(fn -> connected(store) < 2 end)
-    assert connected(store) == 1
 
     wait_until(fn -> FerricStore.command(busy_store, ["SCRIPT", "KILL"]) == :ok end)
     await(script)
-    assert_receive {:result, {"PONG", 0, :read}}
+    assert_receive {^caller, {"PONG", 0, :read}}
+    assert_receive {^unwrapped, {"PONG", 0, :read}}
   end
 
-  defp store_sessions(handle) do
-    {:ok, session} = Native.session(handle, @peer)
-    {:ok, unused} = Native.session(handle, @peer)
-    :persistent_term.put(__MODULE__, {session, unused})
+  defp queue(call) do
+    test = self()
+    caller = spawn_link(fn -> send(test, {self(), call.()}) end)
+    wait_until(fn -> in_dirty_call?(caller) end)
+    caller
+  end
+
+  defp on_stack?(pid, handle) do
+    {:backtrace, text} = Process.info(pid, :backtrace)
+    text =~ ~r/^y\(\d+\) +#{Regex.escape(to_string(:erlang.ref_to_list(handle)))}/m
   end
 
   defp occupy_dirty_schedulers(store) do
