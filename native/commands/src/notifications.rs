@@ -122,6 +122,16 @@ pub struct Post<'a> {
     pub message: &'a [u8],
 }
 
+impl Post<'_> {
+    /// The database of a keyspace event.
+    #[inline]
+    pub fn database(&self) -> Option<u16> {
+        // Both kinds of channels have a prefix of this length.
+        let rest = self.channel.get("__keyspace@".len()..).filter(|_| self.is_event)?;
+        str::from_utf8(rest.split(|byte| *byte == b'_').next()?).ok()?.parse().ok()
+    }
+}
+
 /// A queued event or message.
 enum Notification {
     Event { name: &'static str, db: u16, key: Box<[u8]> },

@@ -174,8 +174,9 @@ impl KeyspaceObserver {
         });
         let known = events.take_known();
         let read = changed.iter().filter(|changed| changed.change != Change::Tended);
-        let written = read.map(|Changed { key, change, .. }| Written {
+        let written = read.map(|Changed { space, key, change, .. }| Written {
             key,
+            db: Some(*space),
             by: client.filter(|_| !matches!(change, Change::Expired | Change::Emptied)),
             known: known.contains(key),
         });

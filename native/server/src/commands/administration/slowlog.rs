@@ -1,14 +1,12 @@
 //! SLOWLOG, and COMMANDLOG, which covers the slow log and the logs of large requests and replies.
 
-use std::sync::Arc;
-
 use ferric_commands::families::help;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::statistics::observation::Observation;
-use crate::state::statistics::slowlog::{SlowLog, SlowLogEntry};
+use crate::state::statistics::slowlog::SlowLog;
 
 pub(crate) const HANDLERS: Handlers = &[
     ("commandlog|get", commandlog_get),
@@ -48,7 +46,14 @@ fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             return Err(Fault::error(text));
         }
     };
-    put_entries(ctx, ctx.caller.server.node.observation.slowlog.newest(count))
+    put_entries(ctx, &ctx.caller.server.node.observation.slowlog, count)
+}
+
+/// Selects the databases whose entries the caller may see.
+fn visible(ctx: &Context<'_, '_>) -> impl Fn(u16) -> bool + use<> {
+    let user = ctx.caller.session.account().user();
+    let entry = ctx.caller.entry;
+    move |db| user.observes_database(&entry.full_name, db)
 }
 
 fn parse_count(arg: &[u8]) -> Result<usize, Fault> {
@@ -59,7 +64,8 @@ fn parse_count(arg: &[u8]) -> Result<usize, Fault> {
     }
 }
 
-fn put_entries(ctx: &mut Context<'_, '_>, entries: Vec<Arc<SlowLogEntry>>) -> Outcome {
+fn put_entries(ctx: &mut Context<'_, '_>, log: &SlowLog, count: usize) -> Outcome {
+    let entries = log.newest_in(count, &visible(ctx));
     ctx.reply.array(entries.len());
     for entry in entries {
         ctx.reply.array(6);
@@ -75,13 +81,13 @@ fn put_entries(ctx: &mut Context<'_, '_>, entries: Vec<Arc<SlowLogEntry>>) -> Ou
 }
 
 fn len(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let len = ctx.caller.server.node.observation.slowlog.len();
+    let len = ctx.caller.server.node.observation.slowlog.len_in(&visible(ctx));
     ctx.reply.integer(i64::try_from(len).unwrap_or(i64::MAX));
     Ok(())
 }
 
 fn reset(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    ctx.caller.server.node.observation.slowlog.clear();
+    ctx.caller.server.node.observation.slowlog.clear_in(&visible(ctx));
     ctx.reply.ok();
     Ok(())
 }
@@ -111,16 +117,17 @@ fn commandlog_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 
 fn commandlog_get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let count = parse_count(args[2])?;
-    put_entries(ctx, log_named(&ctx.caller.server.node.observation, args[3])?.newest(count))
+    put_entries(ctx, log_named(&ctx.caller.server.node.observation, args[3])?, count)
 }
 
 fn commandlog_len(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    ctx.reply.integer(log_named(&ctx.caller.server.node.observation, args[2])?.len() as i64);
+    let len = log_named(&ctx.caller.server.node.observation, args[2])?.len_in(&visible(ctx));
+    ctx.reply.integer(len as i64);
     Ok(())
 }
 
 fn commandlog_reset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    log_named(&ctx.caller.server.node.observation, args[2])?.clear();
+    log_named(&ctx.caller.server.node.observation, args[2])?.clear_in(&visible(ctx));
     ctx.reply.ok();
     Ok(())
 }

@@ -68,8 +68,8 @@ pub struct Outbound {
     /// When messages last arrived, or the peer last said that it holds none back.
     advanced_ms: u64,
     frames: Frames,
-    /// A batch of changed keys with the IDs of their writers, buffered until it is complete.
-    changed: Vec<(Box<[u8]>, u64)>,
+    /// A batch of changed keys with their databases and writers, buffered until it is complete.
+    changed: Vec<(Box<[u8]>, Option<u16>, u64)>,
     /// Partly received large replies, by stream. A client only gets complete messages.
     parts: HashMap<u64, Vec<u8>>,
     now_ms: u64,
@@ -345,16 +345,17 @@ impl Outbound {
                 let Sending { limit, now_ms, .. } = sending();
                 server.node.observation.monitors.show_here(&line.into(), limit, now_ms);
             }
-            Message::Invalidate { key, by, is_last } => {
-                self.changed.push((key.into(), by));
+            Message::Invalidate { key, by, is_last, db } => {
+                self.changed.push((key.into(), db.0, by));
                 if is_last {
                     let changed = std::mem::take(&mut self.changed);
                     // The writer's later reads in that round were registered before the write. With
                     // NOLOOP no invalidation makes it read again, so the registration has to stay.
                     let is_no_loop =
                         |id| server.clients().get(id).is_some_and(|it| it.tracking().is_no_loop());
-                    let written = changed.iter().map(|(key, by)| Written {
+                    let written = changed.iter().map(|(key, db, by)| Written {
                         key,
+                        db: *db,
                         by: Some(*by).filter(|by| *by != 0),
                         known: *by != 0 && is_no_loop(*by),
                     });

@@ -149,6 +149,13 @@ impl Commands {
         self.allowed.contains(entry) || self.allow_argument(entry, args)
     }
 
+    /// Whether the command is allowed, if only with a certain first argument.
+    pub(super) fn allow_some_call(&self, entry: &CommandEntry) -> bool {
+        let is_for_it =
+            |rule: &Rule| matches!(rule, Rule::Argument { command, .. } if *command == entry.index);
+        self.allowed.contains(entry) || self.rules.iter().any(is_for_it)
+    }
+
     fn allow_argument(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
         let Some(given) = args.get(1) else { return false };
         self.rules.iter().any(|rule| match rule {

@@ -1,7 +1,7 @@
 //! A user's credentials and permissions.
 
 use ferric_commands::Args;
-use ferric_commands::table::CommandEntry;
+use ferric_commands::table::{CommandEntry, lookup_full};
 
 use super::databases::{DatabaseScope, Databases};
 use super::denied::Denied;
@@ -58,6 +58,19 @@ impl User {
     /// Whether any selector is limited to some databases.
     pub fn has_database_rules(&self) -> bool {
         self.selectors().any(|selector| selector.databases != Databases::All)
+    }
+
+    /// Whether the command of this name may show the user what happens in a database. A selector
+    /// counts only if it allows that command or some keys, because an empty one has all databases.
+    pub fn observes_database(&self, command: &str, db: u16) -> bool {
+        let counts = |selector: &Selector| {
+            selector.all_keys
+                || !selector.keys.is_empty()
+                || lookup_full(command.as_bytes())
+                    .is_some_and(|entry| selector.commands.allow_some_call(entry))
+        };
+        !self.has_database_rules()
+            || self.selectors().any(|it| it.databases.contains(db) && counts(it))
     }
 
     /// Whether any password is accepted.

@@ -246,6 +246,12 @@ impl Client {
         if self.tracking.is_on() { self.tracking.redirect() as i64 } else { -1 }
     }
 
+    /// See [`User::observes_database`](crate::state::acl::User::observes_database).
+    pub fn observes_database(&self, command: &str, db: u16) -> bool {
+        let account = self.account.load();
+        account.is_unrestricted() || account.user().observes_database(command, db)
+    }
+
     /// Whether the client uses RESP3.
     pub(crate) fn is_resp3(&self) -> bool {
         self.protocol.load(Relaxed) == 3

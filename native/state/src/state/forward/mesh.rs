@@ -15,7 +15,7 @@ use super::inbox::{Delivery, Inbox};
 use super::mark_changes::MarkChanges;
 use super::marks::{Mark, Marks, Origin};
 use super::outbox::Outbox;
-use super::wire::Message;
+use super::wire::{Added, Message};
 use crate::state::pubsub::Topic;
 use crate::state::tracking::Written;
 use crate::state::uncommitted::Hold;
@@ -319,10 +319,11 @@ impl Mesh {
     pub fn invalidate(&self, written: &[Written<'_>], hold: Option<Hold<'_>>) {
         self.each_with(Interest::Tracking, |peer| {
             let stream_of = |id: u64| id.checked_sub(client_id(peer.link, 0));
-            for (number, &Written { key, by, .. }) in written.iter().enumerate() {
+            for (number, &Written { key, db, by, .. }) in written.iter().enumerate() {
                 let by = by.and_then(stream_of).filter(|id| id >> STREAM_BITS == 0).unwrap_or(0);
                 let is_last = number + 1 == written.len();
-                peer.outbox.notify_after(Message::Invalidate { key, by, is_last }, hold);
+                peer.outbox
+                    .notify_after(Message::Invalidate { key, by, is_last, db: Added(db) }, hold);
             }
         });
     }

@@ -51,6 +51,17 @@ impl<'a> Field<'a> for &'a [u8] {
     }
 }
 
+/// The number plus one, or 0.
+impl Field<'_> for Option<u16> {
+    fn put(self, out: &mut Vec<u8>) {
+        self.map_or(0, |number| u64::from(number) + 1).put(out);
+    }
+
+    fn take(input: &mut &[u8]) -> Option<Option<u16>> {
+        u64::take(input)?.checked_sub(1).map(u16::try_from).transpose().ok()
+    }
+}
+
 impl Field<'_> for LogPosition {
     fn put(self, out: &mut Vec<u8>) {
         self.frame.put(out);
@@ -249,7 +260,7 @@ messages! {
     38 Monitor { line: &'a [u8] }
     /// A key has changed. `by` is the stream that did it, or 0. Keys that changed together follow
     /// each other.
-    39 Invalidate { key: &'a [u8], by: u64, is_last: bool }
+    39 Invalidate { key: &'a [u8], by: u64, is_last: bool, db: Added<Option<u16>> }
     /// Any key may have changed.
     40 InvalidateAll {}
     /// Notifications have been dropped, because the link was too slow for them.
@@ -405,6 +416,12 @@ mod tests {
             settled: Added(LogPosition::default()),
         };
         assert_eq!(Message::decode(&[1]), Some(expected));
+    }
+
+    #[test]
+    fn the_invalidation_of_an_earlier_release_has_no_database() {
+        let expected = Message::Invalidate { key: b"k", by: 0, is_last: true, db: Added(None) };
+        assert_eq!(Message::decode(&[39, 1, b'k', 0, 1]), Some(expected));
     }
 
     #[test]

@@ -207,10 +207,13 @@ impl PubSub {
         limit: OutputLimit,
         now_ms: impl Fn() -> u64 + Copy,
     ) -> usize {
-        let is_receiver = |client: &&Arc<Client>| {
-            !(is_heard_elsewhere && client.is_cluster_mode.load(Ordering::Relaxed))
-        };
         self.each(post, |clients, pattern, buffer| {
+            let db = post.database();
+            let command = if pattern.is_some() { "psubscribe" } else { "subscribe" };
+            let is_receiver = |client: &&Arc<Client>| {
+                !(is_heard_elsewhere && client.is_cluster_mode.load(Ordering::Relaxed))
+                    && db.is_none_or(|db| client.observes_database(command, db))
+            };
             encode(post, pattern, buffer);
             let prefers_copy = clients.len() <= MAX_COPIED_RECEIVERS;
             let message = Encoded { bytes: buffer, shared: OnceCell::new(), prefers_copy };

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::Args;
 use ferric_commands::table::CommandEntry;
@@ -31,6 +32,8 @@ pub struct SlowLogEntry {
     pub address: String,
     /// The client's name.
     pub name: String,
+    /// The database that the client had selected.
+    pub db: u16,
 }
 
 /// The log, newest first.
@@ -68,21 +71,33 @@ impl SlowLog {
             args,
             address,
             name,
+            db: client.db.load(Relaxed),
         }));
         kept.entries.truncate(limit);
     }
 
     /// Up to `count` of the newest entries.
     pub fn newest(&self, count: usize) -> Vec<Arc<SlowLogEntry>> {
-        self.kept.lock().entries.iter().take(count).cloned().collect()
+        self.newest_in(count, &|_| true)
     }
 
-    pub fn len(&self) -> usize {
-        self.kept.lock().entries.len()
+    /// The same, among those of some databases.
+    pub fn newest_in(
+        &self,
+        count: usize,
+        includes: &dyn Fn(u16) -> bool,
+    ) -> Vec<Arc<SlowLogEntry>> {
+        self.kept.lock().entries.iter().filter(|it| includes(it.db)).take(count).cloned().collect()
     }
 
-    pub fn clear(&self) {
-        self.kept.lock().entries.clear();
+    /// The number of entries of some databases.
+    pub fn len_in(&self, includes: &dyn Fn(u16) -> bool) -> usize {
+        self.kept.lock().entries.iter().filter(|it| includes(it.db)).count()
+    }
+
+    /// Removes the entries of some databases.
+    pub fn clear_in(&self, includes: &dyn Fn(u16) -> bool) {
+        self.kept.lock().entries.retain(|it| !includes(it.db));
     }
 }
 

@@ -59,6 +59,8 @@ pub struct Tracking {
 pub struct Written<'a> {
     /// The key's name.
     pub key: &'a [u8],
+    /// Its database, which a leader of release 0.4.0 or earlier does not send.
+    pub db: Option<u16>,
     /// The client that changed the key, if any.
     pub by: Option<u64>,
     /// That client first read the key after the change, in the same transaction, so its cached
@@ -177,7 +179,7 @@ impl Tracking {
 
     /// Ends the registrations under this key, except that of a writer that knows the change.
     /// Returns their clients.
-    fn take(&self, Written { key, by, known }: Written<'_>) -> BTreeSet<u64> {
+    fn take(&self, Written { key, by, known, .. }: Written<'_>) -> BTreeSet<u64> {
         let mut part = self.part(key).lock();
         let Some(clients) = part.get_mut(key) else { return BTreeSet::new() };
         if let Some(writer) = by.filter(|writer| known && clients.remove(writer)) {
@@ -228,15 +230,18 @@ impl Tracking {
         for (prefix, clients) in self.prefixes.read().iter() {
             let matching = written.iter().filter(|change| change.key.starts_with(prefix));
             // The last writer of a key counts.
-            let matching: BTreeMap<&[u8], Option<u64>> =
-                matching.map(|change| (change.key, change.by)).collect();
+            let matching: BTreeMap<_, _> =
+                matching.map(|change| ((change.key, change.db), change.by)).collect();
             if matching.is_empty() {
                 continue;
             }
             for (id, client) in clients {
                 let own = |by: Option<u64>| client.tracking().is_no_loop() && by == Some(*id);
-                let keys: Vec<&[u8]> =
-                    matching.iter().filter(|(_, by)| !own(**by)).map(|(key, _)| *key).collect();
+                let is_visible = |db| client.observes_database("client|tracking", db);
+                let wanted =
+                    matching.iter().filter(|((_, db), by)| !own(**by) && db.is_none_or(is_visible));
+                let mut keys: Vec<&[u8]> = wanted.map(|((key, _), _)| *key).collect();
+                keys.dedup();
                 if !keys.is_empty() {
                     let is_own = matching.values().all(|by| *by == Some(*id));
                     self.send(client, Stale::Keys(&keys), is_own, sending);

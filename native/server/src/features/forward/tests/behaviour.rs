@@ -348,7 +348,7 @@ fn the_reply_to_a_blocked_read_is_invalidated() {
     let commands = "CLIENT TRACKING ON; XREAD BLOCK 0 STREAMS s $";
     assert_eq!(reader.run(&mut world, commands), "OK; (waiting)");
     // As when the invalidation of the XADD arrives while the reply still waits for the log.
-    let written = Written { key: b"s", by: None, known: false };
+    let written = Written { key: b"s", db: Some(0), by: None, known: false };
     world.servers[1].tracking().invalidate(&[written], Sending::now(world.servers[1].config()));
     assert_eq!(reader.receive(&mut world, 1), "[invalidate [s]]");
     assert_eq!(writer.run(&mut world, "XADD s 1-1 f v"), "1-1");

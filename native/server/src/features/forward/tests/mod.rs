@@ -7,6 +7,7 @@ mod groups;
 mod lanes;
 mod messages;
 mod receipts;
+mod rights;
 mod seeded;
 mod streamed;
 mod world;
