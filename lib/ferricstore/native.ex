@@ -604,6 +604,10 @@ defmodule FerricStore.Native do
   @spec dismiss(store()) :: :ok
   defnif dismiss(store)
 
+  @doc "Disconnects the clients whose tokens have ended, or whose streams are no longer allowed."
+  @spec review_access(store()) :: :ok
+  defnif review_access(store)
+
   @doc """
   Starts a scrub, unless the store is being reopened. It has ended when `finished` in
   `scrub_status/1` reaches the ticket, and has been given up when `generation` differs.

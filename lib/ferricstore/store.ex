@@ -399,6 +399,7 @@ defmodule FerricStore.Store do
   @impl GenServer
   def handle_info(:watch, state) do
     watch()
+    Native.review_access(state.handle)
 
     figures = Native.stats(state.handle)
     if state.telemetry, do: Telemetry.figures(state.name, figures)

@@ -361,6 +361,24 @@ defmodule FerricStore.RESTTest do
     assert read_until(socket, "data:b\n\n") =~ "data: subscribe,news,1\n\n"
   end
 
+  test "a subscription ends with its token or its password" do
+    {store, port} = start(password: "secret")
+    FerricStore.command(store, ~w(ACL SETUSER shop on >word &* +@all))
+    token = FerricStore.command(store, ~w(FERRICSTORE.TOKEN CREATE shop))
+
+    for {login, change} <- [
+          {token, ["FERRICSTORE.TOKEN", "REVOKE", token]},
+          {"shop:word", ~w(ACL SETUSER shop <word >next)}
+        ] do
+      socket = connect(port)
+      headers = "host: localhost\r\nauthorization: Bearer #{login}\r\n"
+      :ok = :gen_tcp.send(socket, "GET /subscribe/news HTTP/1.1\r\n#{headers}\r\n")
+      read_until(socket, "data: subscribe,news,1\n\n")
+      FerricStore.command(store, change)
+      wait_until(fn -> FerricStore.publish("news", "a", store: store) == 0 end)
+    end
+  end
+
   test "it speaks TLS" do
     {settings, client} = FerricStore.Test.Certificates.write(temporary_directory())
     store = start_store(data_dir: :memory)

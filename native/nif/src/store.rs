@@ -13,8 +13,10 @@ use ferric_engine::io::{Backend, Io, open_backend};
 use ferric_engine::{Compression, Durability, OpenError, Options};
 use ferric_net::{Links, Workers};
 use ferric_server::clock::steady_ms;
+use ferric_server::disconnect::disconnect_revoked;
 use ferric_server::machine::budget;
 use ferric_server::replicaof::{Hooks, run_migrations};
+use ferric_server::tokens::Reviewer;
 use ferric_server::{Server, ServerOptions};
 use nix::sys::stat::{self, Mode};
 use parking_lot::Mutex;
@@ -36,6 +38,7 @@ pub(crate) struct Store {
     pub messenger: LocalPid,
     cluster: ArcSwapOption<Membership>,
     pub sessions: Sessions,
+    token_reviewer: Arc<Reviewer>,
     /// They run the long commands of embedded and HTTP callers.
     pub workers: ArcSwapOption<Workers>,
     /// Locked while the store closes.
@@ -188,6 +191,7 @@ fn open_store(options: OpenOptions, opening: &Opening) -> Result<Store, Refusal>
         messenger,
         cluster: cluster.into(),
         sessions: Sessions::new(),
+        token_reviewer: Arc::default(),
         workers: ArcSwapOption::from_pointee(workers),
         owner: Mutex::default(),
         closed: OnceLock::new(),
@@ -388,6 +392,17 @@ fn umask(mask: nix::libc::mode_t) -> nix::libc::mode_t {
 fn dismiss(env: Env<'_>, store: ResourceArc<Store>) -> Atom {
     store.server().dismiss(steady_ms());
     ferric_server::export::save_if_due(&store.server());
+    waiting::deliver_here(env);
+    atoms::ok()
+}
+
+/// Closes the connections whose tokens have ended, and the streams that were being opened while
+/// their users' rules changed.
+#[rustler::nif]
+fn review_access(env: Env<'_>, store: ResourceArc<Store>) -> Atom {
+    let messenger = store.messenger;
+    disconnect_revoked(&store.server(), &[]);
+    store.token_reviewer.start(&store.server(), move || waiting::deliver(messenger));
     waiting::deliver_here(env);
     atoms::ok()
 }

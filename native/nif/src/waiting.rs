@@ -288,6 +288,8 @@ pub(crate) fn for_mail(env: Env<'_>, messenger: LocalPid) -> MailCallback {
         MailEvent::Arrived => note_single(pid, Message::Mail),
         MailEvent::Overflow | MailEvent::Dismissed => {
             note_single(messenger, Message::Dismissed(pid));
+            // The thread that installs a cluster's users never reports the end of a batch.
+            deliver(messenger);
         }
     })
 }

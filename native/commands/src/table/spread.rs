@@ -88,6 +88,7 @@ pub(super) fn spread_of(full_name: &str, command: &Command) -> Spread {
         "ft.config|get" | "ft.dictdump" | "ft.explain" | "ft.explaincli" => Spread::Any,
         "scan" => Spread::Scan,
         "acl|load" | "ferricstore.token|create" | "ferricstore.token|revoke" => Spread::First,
+        "ferricstore.token|check" | "ferricstore.token|list" => Spread::First,
         "ping" | "time" | "script|show" | "function|list" | "function|dump" | "function|stats"
         | "pfselftest" => Spread::Any,
         "ferricstore.export" | "sync" | "psync" => Spread::Chosen,

@@ -1,6 +1,7 @@
 //! Selects and closes connections for CLIENT KILL, and after changes to users.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_runtime::random::HashSet;
 
@@ -11,7 +12,7 @@ use crate::state::clients::{Client, Transport};
 use crate::state::pubsub::Topic;
 
 /// The ids of the clients, of any user, with a subscription that this user may not have.
-pub fn revoked_subscribers(server: &Server, account: &Account) -> HashSet<u64> {
+fn revoked_subscribers(server: &Server, account: &Account) -> HashSet<u64> {
     let user = account.user();
     if user.selectors().any(|selector| selector.allows_all_channels()) {
         return HashSet::default();
@@ -20,17 +21,34 @@ pub fn revoked_subscribers(server: &Server, account: &Account) -> HashSet<u64> {
     server.pubsub().subscribers_of(is_denied)
 }
 
-/// Returns a predicate for clients whose user was deleted, or is in `changed` and has lost
-/// access to a subscribed channel.
-pub(crate) fn revoked_clients(
+/// Returns a predicate for clients that have [lost their access](Client::has_lost_access), or whose
+/// user is in `changed` and has lost a subscribed channel.
+pub fn revoked_clients(
     server: &Server,
     changed: &[Arc<Account>],
 ) -> impl Fn(&Client) -> bool + use<> {
     let of = |account: &Arc<Account>| (Arc::clone(account), revoked_subscribers(server, account));
-    let revoked: Vec<_> = changed.iter().map(of).filter(|(_, ids)| !ids.is_empty()).collect();
+    // ACL LOAD may change thousands of users, and each costs a scan of all channels.
+    let clients = if changed.is_empty() { Vec::new() } else { server.clients().list() };
+    let subscribers = clients.iter().filter(|client| client.is_subscriber());
+    let users: HashSet<_> = subscribers.map(|it| it.account.load().name().to_vec()).collect();
+    let changed = changed.iter().filter(|account| users.contains(account.name()));
+    let revoked: Vec<_> = changed.map(of).filter(|(_, ids)| !ids.is_empty()).collect();
+    let databases = server.databases();
     move |client| {
-        client.account.load().is_closed()
-            || revoked.iter().any(|(user, ids)| is(client, user) && ids.contains(&client.id))
+        let has_lost_channel =
+            revoked.iter().any(|(user, ids)| is(client, user) && ids.contains(&client.id));
+        !client.is_sentinel.load(Relaxed) && (has_lost_channel || client.has_lost_access(databases))
+    }
+}
+
+/// Closes the connections of [`revoked_clients`], for a change that no local client has requested.
+pub fn disconnect_revoked(server: &Server, changed: &[Arc<Account>]) {
+    let is_revoked = revoked_clients(server, changed);
+    for client in server.clients().list() {
+        if client.peer.transport != Transport::Embedded && is_revoked(&client) {
+            client.revoke();
+        }
     }
 }
 

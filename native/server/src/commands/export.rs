@@ -179,9 +179,11 @@ fn serve_replica(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     };
     if offset.is_ok_and(|offset| replicas::resume(server, session, &plan, (id, offset))) {
         ctx.reply.simple("CONTINUE");
-        return Ok(());
+    } else {
+        replicas::start(server, session, plan, &history, begin).map_err(refused)?;
     }
-    replicas::start(server, session, plan, &history, begin).map_err(refused)
+    session.client().transfer.get_or_init(|| ctx.caller.entry);
+    Ok(())
 }
 
 fn export_for(server: &Server, plan: &Plan) -> Result<Transfer, String> {
@@ -269,6 +271,7 @@ fn start_stream(
         start_export(ctx.caller.server, request, destination).map_err(|error| error.reply())?;
     session.exporting.stream = Some(Box::new(Stream { transfer, framing }));
     session.output_source = Some(send::next_chunk);
+    session.client().transfer.get_or_init(|| ctx.caller.entry);
     // Opening the copy may take longer than a client may be idle.
     session.client().no_timeout.store(true, Relaxed);
     // Ends this call, so that no further command runs.

@@ -9,4 +9,5 @@ pub(crate) mod groups;
 pub(crate) mod replicaof;
 pub(crate) mod replicas;
 pub(crate) mod search;
+pub mod tokens;
 pub mod versions;

@@ -30,6 +30,7 @@ pub(crate) fn secrets(entry: &CommandEntry, args: Args<'_>) -> Vec<usize> {
         "acl|setuser" | "acl|deluser" | "acl|getuser" | "ferricstore.token|revoke" => {
             (2..args.len()).collect()
         }
+        "ferricstore.token|check" => (2..args.len()).collect(),
         "ferricstore.follow|start" => (4..args.len()).collect(),
         "ferricstore.follow|switch" => (6..args.len()).collect(),
         "migrate" => after_options(args),

@@ -155,6 +155,16 @@ static FOLLOW: &[Command] = &[
 
 static TOKEN: &[Command] = &[
     Command {
+        name: "check",
+        arity: -3,
+        since: "0.5.0",
+        summary: "Returns for each token whether it can log in.",
+        complexity: "O(N) with N tokens",
+        of_server: true,
+        runs: Runs::Leader,
+        ..JOB
+    },
+    Command {
         name: "create",
         arity: -3,
         summary: "Makes a token for a user.",
@@ -164,9 +174,21 @@ static TOKEN: &[Command] = &[
     },
     HELP,
     Command {
+        name: "list",
+        arity: -2,
+        since: "0.5.0",
+        summary: "Lists the ID, user and expiry time of each token, or of one user's tokens.",
+        complexity: "O(N) with N tokens and ids of ONCE",
+        of_server: true,
+        long: true,
+        runs: Runs::Leader,
+        ..JOB
+    },
+    Command {
         name: "revoke",
         arity: 3,
-        summary: "Ends a token.",
+        summary: "Ends a token, given itself or its ID, and closes its connections.",
+        complexity: "O(1), or for an ID as for LIST",
         of_server: true,
         runs: Runs::Leader,
         ..JOB

@@ -175,7 +175,7 @@ impl<'c> Batch<'c> {
     pub fn begin(&mut self, is_live: bool) {
         let lock_timeout = match self.has_long_limits {
             false => LOCK_TIMEOUT,
-            true if self.is_http() && !self.session.forward.is_remote => HTTP_LOCK_TIMEOUT,
+            true if self.session.is_http() && !self.session.forward.is_remote => HTTP_LOCK_TIMEOUT,
             true => LONG_LOCK_TIMEOUT,
         };
         self.protect_standby();

@@ -50,16 +50,12 @@ impl Batch<'_> {
             let is_sent_here = self.session.peer().transport != Transport::Embedded
                 && !self.session.forward.is_remote;
             if is_sent_here && len as u64 > account::SMALL_WORK_BYTES {
-                let copies = if self.is_http() { HTTP_REPLY_COPIES } else { 1 };
+                let copies = if self.session.is_http() { HTTP_REPLY_COPIES } else { 1 };
                 note_reply(self.session.client(), copies * len);
             }
             charge_client(self.server, self.session.client());
             return (outcome, control);
         }
-    }
-
-    pub(super) fn is_http(&self) -> bool {
-        self.session.max_exec_reply != usize::MAX
     }
 
     fn attempt(
@@ -75,8 +71,11 @@ impl Batch<'_> {
         let forward = &self.session.forward;
         let may_stream = self.takes_streams && (!forward.is_remote || forward.takes_streams);
         self.session.may_stream = may_stream.then_some(entry.index);
-        let meter =
-            if self.is_http() { grant_reply::<HTTP_REPLY_COPIES> } else { grant_reply::<1> };
+        let meter = if self.session.is_http() {
+            grant_reply::<HTTP_REPLY_COPIES>
+        } else {
+            grant_reply::<1>
+        };
         self.reply.set_meter(Some(meter));
         let mut control = None;
         let outcome = memory::limited(memory::refusable_alone(entry, args), || {

@@ -28,10 +28,9 @@ use ferric_values::string;
 
 use crate::base::clock::steady_ms;
 use crate::node::context::{Fault, Rerun};
-use crate::node::disconnect::revoked_clients;
+use crate::node::disconnect::disconnect_revoked;
 use crate::node::server::Server;
 use crate::state::acl::{Account, File};
-use crate::state::clients::Transport;
 use contents::Header;
 use node::Startup;
 use pushed::follows_pushed_catalog;
@@ -237,16 +236,5 @@ pub fn catalog_items(server: &Server) -> Items {
     match &*server.node.catalog.installed.lock() {
         Some(catalog) => catalog.items().clone(),
         None => items::capture(server.acl(), server.config()),
-    }
-}
-
-/// Closes the connections that a change has revoked. For changes that no local client
-/// requested.
-fn disconnect_revoked(server: &Server, changed: &[Arc<Account>]) {
-    let is_revoked = revoked_clients(server, changed);
-    for client in server.clients().list() {
-        if client.peer.transport != Transport::Embedded && is_revoked(&client) {
-            client.revoke();
-        }
     }
 }

@@ -136,6 +136,7 @@ impl Server {
         session.handlers =
             session.service.is_sentinel().then_some(self.node.seams.sentinel_handlers);
         session.client().is_cluster_mode.store(session.service == Service::Cluster, Relaxed);
+        session.client().is_sentinel.store(session.service.is_sentinel(), Relaxed);
         // A Sentinel client that connects to a replica wants to read there, but sends no READONLY.
         if session.service == Service::Monitored && !self.serves() {
             session.set_readonly(true);

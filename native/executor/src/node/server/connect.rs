@@ -81,6 +81,16 @@ impl Server {
     }
 }
 
+/// A session in which the server runs commands of its own. It counts as no connection.
+///
+/// # Errors
+/// As for [`Server::connect`].
+pub fn connect_own(server: &Server, purpose: &str) -> Result<Session, String> {
+    let transport = Transport::Embedded;
+    let peer = Peer { address: purpose.into(), local: String::new(), transport, loopback: true };
+    server.register(server.clients().next_id(), peer)
+}
+
 fn protected_mode_reply() -> String {
     "-DENIED FerricStore is running in protected mode: no password is set, so only clients on the \
      same machine are accepted. Set FERRICSTORE_PASSWORD (or CONFIG SET requirepass from a local \

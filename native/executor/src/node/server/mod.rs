@@ -1,6 +1,6 @@
 //! An open store with its configuration, statistics and clients.
 
-mod connect;
+pub mod connect;
 pub mod permit;
 
 use std::sync::Arc;

@@ -25,7 +25,7 @@ use crate::state::acl::Acl;
 use crate::state::acl::account::Account;
 use crate::state::blocked::{Blocked, Ready, Waiter};
 use crate::state::clients::orphans::Orphan;
-use crate::state::clients::{Client, Clients, Identity, Peer, Transport};
+use crate::state::clients::{Client, Clients, Credential, Identity, Peer, Transport};
 use crate::state::export::ExportState;
 use crate::state::pubsub::Subscriptions;
 use crate::state::replicaof::SourceSession;
@@ -224,6 +224,11 @@ impl Session {
         self.client.no_timeout.store(true, Relaxed);
     }
 
+    /// See [`Session::set_http`].
+    pub fn is_http(&self) -> bool {
+        self.max_exec_reply != usize::MAX
+    }
+
     /// The client's id, unique and increasing, from 1.
     pub fn id(&self) -> u64 {
         self.client.id
@@ -277,7 +282,15 @@ impl Session {
 
     /// Logs the client in as this user.
     pub fn log_in(&mut self, account: Arc<Account>) {
+        self.log_in_with(account, Credential::default());
+    }
+
+    /// The same, for as long as this credential is valid.
+    pub fn log_in_with(&mut self, account: Arc<Account>, credential: Credential) {
+        let mut current = self.client.credential.lock();
+        *current = credential;
         self.client.account.store(Arc::clone(&account));
+        drop(current);
         self.account = account;
         self.note_rights();
         self.set_replay(None);
@@ -357,7 +370,6 @@ impl Session {
     pub fn reset(&mut self, acl: &Acl) {
         self.select(0);
         self.set_protocol(initial_protocol(self.client.peer.transport));
-        self.log_out(acl);
         self.set_no_touch(false);
         self.set_readonly(false);
         (self.debugs_scripts, self.group) = (false, None);
@@ -368,6 +380,8 @@ impl Session {
         self.end_tracking();
         self.leave_multi();
         self.set_monitoring(None);
+        // Last, because a stream that the default user may not have would end the connection.
+        self.log_out(acl);
     }
 
     /// Whether an unauthenticated client has a large partial command buffered.

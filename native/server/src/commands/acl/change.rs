@@ -3,7 +3,7 @@
 use crate::node::catalog::changes as catalog;
 use crate::node::catalog::has_catalog;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
-use crate::node::disconnect::{disconnect, is, revoked_subscribers};
+use crate::node::disconnect::{disconnect, revoked_clients};
 use crate::node::fence;
 use crate::state::acl::{DEFAULT, is_word};
 
@@ -36,10 +36,7 @@ fn setuser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let account =
         server.acl().change(name, rules, |user| server.admit_user(user)).map_err(Fault::Bytes)?;
     catalog::warn_of_local_change(ctx.caller.server, "ACL SETUSER");
-    let ids = revoked_subscribers(ctx.caller.server, &account);
-    if !ids.is_empty() {
-        disconnect(ctx, |client| ids.contains(&client.id) && is(client, &account));
-    }
+    disconnect(ctx, revoked_clients(server, &[account]));
     ctx.reply.ok();
     Ok(())
 }
@@ -60,7 +57,7 @@ fn deluser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     catalog::warn_of_local_change(ctx.caller.server, "ACL DELUSER");
     let gone = names.iter().filter_map(|name| ctx.caller.server.acl().remove(name)).count();
     ctx.reply.integer(gone as i64);
-    disconnect_removed(ctx);
+    disconnect(ctx, revoked_clients(ctx.caller.server, &[]));
     Ok(())
 }
 
@@ -85,17 +82,12 @@ fn load(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         server.acl().load(&server.config().required_password()).map_err(refusal)?;
         catalog::warn_of_local_change(server, "ACL LOAD");
         catalog::note_saved_users(server);
-        disconnect_removed(ctx);
+        disconnect(ctx, revoked_clients(server, &server.acl().users()));
         crate::node::file_copies::record_files(ctx.caller.server, ctx.access)?;
     }
     server.acl().warn_of_open_access();
     ctx.reply.ok();
     Ok(())
-}
-
-/// Closes the connections of deleted users.
-fn disconnect_removed(ctx: &mut Context<'_, '_>) {
-    disconnect(ctx, |client| client.account.load().is_closed());
 }
 
 /// `ACL SAVE`

@@ -201,12 +201,14 @@ fn loading_replaces_users_or_changes_nothing() {
     let mut fixture = Fixture::new();
     fixture.run("ACL SETUSER bob on nopass +@all ~*");
     fixture.run("ACL SAVE");
-    fixture.run("ACL SETUSER eve");
-    let mut bob = another(&fixture);
+    fixture.run("ACL SETUSER eve on nopass +ping");
+    let [mut bob, mut eve] = [(); 2].map(|()| another(&fixture));
+    run(&fixture.server, &mut eve, "AUTH eve x");
     run(&fixture.server, &mut bob, "AUTH bob x");
     assert_eq!(fixture.run("ACL LOAD"), "+OK\r\n");
     assert_eq!(fixture.run("ACL USERS"), "*2\r\n$3\r\nbob\r\n$7\r\ndefault\r\n");
-    assert_eq!(run(&fixture.server, &mut bob, "PING"), "");
+    assert_eq!(run(&fixture.server, &mut bob, "PING"), "+PONG\r\n");
+    assert_eq!(run(&fixture.server, &mut eve, "PING"), "");
     fixture.server.acl().file().write(b"user eve +nosuch\n").expect("written");
     let reply = fixture.run("ACL LOAD");
     assert!(reply.starts_with("-ERR ") && reply.contains("'+nosuch'"), "{reply}");
@@ -461,4 +463,35 @@ fn a_blocked_client_is_served_only_while_it_may_use_its_database() {
         assert!(run(&fixture.server, &mut worker, "").starts_with(reply), "{rule}");
         assert_eq!(fixture.run("LLEN jobs"), left);
     }
+}
+
+#[test]
+fn replicas_and_exports_end_when_their_user_loses_the_command_or_a_database() {
+    for command in ["PSYNC ? -1", "SYNC"] {
+        for rule in ["-@admin", "db=0", "off"] {
+            let mut fixture = Fixture::new();
+            fixture.run("CONFIG SET serve-replicas yes");
+            fixture.run("ACL SETUSER bob on nopass +@all");
+            let Fixture { server, session: mut admin, .. } = fixture;
+            let server = Arc::new(server);
+            server.current();
+            let mut bob = server.connect(local_peer(7)).expect("accepted");
+            bob.set_own_thread(true);
+            assert_eq!(run(&server, &mut bob, &format!("AUTH bob x\r\n{command}")), "+OK\r\n");
+            run(&server, &mut admin, "ACL SETUSER bob -get");
+            assert!(!bob.is_closing(), "{command}");
+            run(&server, &mut admin, &format!("ACL SETUSER bob {rule}"));
+            assert!(bob.is_closing(), "{command}, {rule}");
+        }
+    }
+}
+
+#[test]
+fn loading_a_file_ends_a_subscription_that_the_default_user_has_lost() {
+    let mut fixture = Fixture::new();
+    let mut subscriber = another(&fixture);
+    run(&fixture.server, &mut subscriber, "SUBSCRIBE news");
+    fixture.server.acl().file().write(b"user default on nopass +@all\n").expect("written");
+    assert_eq!(fixture.run("ACL LOAD"), "+OK\r\n");
+    assert!(subscriber.is_closing());
 }

@@ -1,39 +1,44 @@
-//! Tokens: secrets that authenticate a client as a user without its password (`FERRICSTORE.TOKEN`).
-//!
-//! Each token is a key in the reserved keyspace, so it is durable, replicated and expires like any
-//! key. The key contains the token's SHA-256, never the token. The value is a digest that binds the
-//! token to one of the user's passwords, followed by the user's name. Removing a password therefore
-//! revokes the tokens created while it was the newest.
+//! `FERRICSTORE.TOKEN`; see [`crate::features::tokens`].
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
 use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_commands::families::help;
+use ferric_commands::stored::MAX_KEYS;
 use ferric_engine::Op;
 use ferric_values::pattern::is_option;
 use ferric_values::string;
-use sha2::{Digest, Sha256};
 
+use crate::features::tokens::{Record, holder};
 use crate::node::catalog::changes::await_commit;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
-use crate::state::acl::Account;
-use crate::state::acl::password::Password;
-use crate::state::acl::tokens::{KEY_PREFIX, PREFIX, RANDOM_BYTES, is_token};
+use crate::node::disconnect::disconnect;
+use crate::node::fence;
+use crate::state::acl::tokens::{
+    KEY_PREFIX, PREFIX, RANDOM_BYTES, id_of_key, is_id, is_token, key_of,
+};
 
 /// The command handlers.
 pub(crate) const HANDLERS: Handlers = &[
+    ("ferricstore.token|check", check),
     ("ferricstore.token|create", create),
     ("ferricstore.token|help", print_help),
+    ("ferricstore.token|list", list),
     ("ferricstore.token|revoke", revoke),
 ];
-const DIGEST_BYTES: usize = 32;
+/// Reserved keys that one step of a scan visits.
+const SCAN_BATCH: usize = 1024;
 /// Maximum token lifetime: a hundred years.
 const MAX_SECONDS: i64 = 100 * 366 * 86_400;
 
 const HELP: &[&str] = &[
+    "CHECK <token> [<token> ...]",
+    "    Return 1 for each token that can log in, and 0 for the others.",
     "CREATE <user> [EX <seconds>]",
     "    Create a token for the user. Use it with AUTH <token> or as an HTTP bearer token.",
-    "REVOKE <token>",
+    "LIST [<user>]",
+    "    List the ID, user and expiry time of each token.",
+    "REVOKE <token> | <id>",
     "    Revoke a token. Removing a password revokes those created while it was the newest.",
 ];
 
@@ -60,8 +65,8 @@ fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let mut random = [0; RANDOM_BYTES];
     getrandom::fill(&mut random).map_err(|_| Fault::error("ERR cannot generate random bytes"))?;
     let token = format!("{PREFIX}{}", random.map(|byte| format!("{byte:02x}")).concat());
-    let (name, value) =
-        (key_of(token.as_bytes()), [&tie(token.as_bytes(), password), args[2]].concat());
+    let name = key_of(token.as_bytes());
+    let value = Record::encode(token.as_bytes(), password, args[2]);
     let key = ctx.key_in(ctx.caller.server.engine().reserved_space(), &name);
     ctx.access.acquire(&key)?.write(&[Op::Put {
         key,
@@ -73,12 +78,18 @@ fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// `FERRICSTORE.TOKEN REVOKE token`
+/// `FERRICSTORE.TOKEN REVOKE token | id`
 fn revoke(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    if !is_token(args[2]) {
-        return Err(Fault::error("ERR invalid token"));
-    }
-    let name = key_of(args[2]);
+    let name = match args[2] {
+        token if is_token(token) => Some(key_of(token)),
+        id if is_id(id) => stored(ctx)?.into_keys().find(|key| is_option(id, &id_of_key(key))),
+        _ => return Err(Fault::error("ERR invalid token")),
+    };
+    let Some(name) = name else {
+        ctx.reply.integer(0);
+        return Ok(());
+    };
+    fence::request(ctx)?;
     let key = ctx.key_in(ctx.caller.server.engine().reserved_space(), &name);
     let mut locked = ctx.access.acquire(&key)?;
     let exists = locked.get(&key)?.is_some();
@@ -87,49 +98,70 @@ fn revoke(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     drop(locked);
     await_commit(ctx);
+    disconnect(ctx, |client| client.token_in_use().is_some_and(|token| key_of(&token) == name));
     ctx.reply.integer(exists.into());
     Ok(())
 }
 
-/// The token's user, if `token` is a token and still valid.
-///
-/// # Errors
-/// The store cannot answer the lookup right now.
-pub(crate) fn holder(
-    ctx: &mut Context<'_, '_>,
-    token: &[u8],
-) -> Result<Option<Arc<Account>>, Fault> {
-    // The other groups have only copies from their split, which no revocation reaches.
-    if !is_token(token) || !ctx.caller.server.groups().routes.load().is_in_first_group() {
-        return Ok(None);
+/// `FERRICSTORE.TOKEN CHECK token [token ...]`
+fn check(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    ctx.bound(args.len(), MAX_KEYS)?;
+    ctx.reply.array(args.len() - 2);
+    for token in &args[2..] {
+        ctx.reply.integer(holder(ctx.caller.server, ctx.access, token)?.is_some().into());
     }
-    let name = key_of(token);
-    let key = ctx.key_in(ctx.caller.server.engine().reserved_space(), &name);
-    let value = ctx.access.acquire(&key)?.get(&key)?.map(|entry| entry.image().into_owned());
-    let Some((tied, name)) = value.as_deref().and_then(<[u8]>::split_first_chunk::<DIGEST_BYTES>)
-    else {
-        return Ok(None);
-    };
-    Ok(ctx.caller.server.acl().find(name).filter(|account| {
-        let user = account.user();
-        user.enabled && user.passwords.iter().any(|password| tie(token, password) == *tied)
-    }))
+    Ok(())
 }
 
-fn key_of(token: &[u8]) -> Vec<u8> {
-    [KEY_PREFIX, &Sha256::digest(token)[..]].concat()
+/// `FERRICSTORE.TOKEN LIST [user]`
+fn list(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    if args.len() > 3 {
+        return Err(Fault::error("ERR syntax error"));
+    }
+    // All are read before a fault is returned, so that the cold ones are fetched together.
+    let stored = stored(ctx)?;
+    let records: Vec<_> = stored.keys().map(|key| Record::read(ctx.access, key)).collect();
+    let mut listed = Vec::new();
+    for ((key, expiry_ms), record) in stored.into_iter().zip(records) {
+        let wanted = record?.filter(|it| args.get(2).is_none_or(|user| *user == it.user));
+        listed.extend(wanted.map(|it| (id_of_key(&key), it.user, expiry_ms)));
+    }
+    ctx.reply.array(listed.len());
+    for (id, user, expiry_ms) in listed {
+        ctx.reply.map(3);
+        ctx.reply.bulk_str("id");
+        ctx.reply.bulk_str(&id);
+        ctx.reply.bulk_str("user");
+        ctx.reply.bulk(&user);
+        ctx.reply.bulk_str("expires-at");
+        ctx.reply.integer(if expiry_ms == 0 { -1 } else { (expiry_ms / 1000) as i64 });
+    }
+    Ok(())
 }
 
-/// Binds a token to a password. The token is part of the digest, so that an attacker who reads the
-/// store cannot use it to guess passwords.
-fn tie(token: &[u8], password: &Password) -> [u8; DIGEST_BYTES] {
-    Sha256::new().chain_update(token).chain_update(password.to_string()).finalize().into()
+/// The keys of all tokens, with their expiry times in milliseconds, or 0.
+fn stored(ctx: &mut Context<'_, '_>) -> Result<BTreeMap<Vec<u8>, u64>, Fault> {
+    ctx.move_to_worker()?;
+    let space = ctx.caller.server.engine().reserved_space();
+    let mut found = BTreeMap::new();
+    let mut cursor = 0;
+    loop {
+        cursor = ctx.access.scan_names(space, cursor, SCAN_BATCH, &mut |name, meta| {
+            if name.starts_with(KEY_PREFIX) {
+                found.insert(name.to_vec(), meta.end_ms());
+            }
+        })?;
+        if cursor == 0 {
+            return Ok(found);
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use crate::base::clock::wall_clock_us;
     use crate::base::options::ServerOptions;
+    use crate::features::tokens::review::review;
     use crate::testing::{Fixture, local_peer};
 
     const USER: &str = "ACL SETUSER shop on >word +acl|whoami";
@@ -184,6 +216,45 @@ mod tests {
             fixture.run(&format!("ACL SETUSER shop {rule}"));
             assert_eq!(admits(&fixture, &token, 0), is_good, "{rule}");
         }
+    }
+
+    #[test]
+    fn a_listed_token_can_be_revoked_by_its_id() {
+        let mut fixture = Fixture::new();
+        fixture.run(USER);
+        fixture.run("ACL SETUSER other on >word");
+        fixture.run("FERRICSTORE.TOKEN CREATE other EX 3600");
+        let token = create(&mut fixture, "");
+        let mut fixture = fixture.reopened(ServerOptions::default());
+        fixture.run(USER);
+        assert!(fixture.run("FERRICSTORE.TOKEN LIST").starts_with("*2\r\n"));
+        let listed = fixture.run("FERRICSTORE.TOKEN LIST shop");
+        let fields: Vec<_> = listed.lines().filter(|it| !it.starts_with(['*', '$'])).collect();
+        let ["id", id, "user", "shop", "expires-at", ":-1"] = fields[..] else {
+            panic!("{listed}")
+        };
+        let revoke = format!("FERRICSTORE.TOKEN REVOKE {id}");
+        assert_eq!([fixture.run(&revoke), fixture.run(&revoke)], [":1\r\n", ":0\r\n"]);
+        assert!(!admits(&fixture, &token, 0));
+    }
+
+    #[test]
+    fn an_expired_token_is_not_listed_and_its_connection_is_closed() {
+        let earlier_us = wall_clock_us() - 3_600_000_000;
+        let mut fixture = Fixture::asynchronous_at(earlier_us / 1000);
+        let mut session = fixture.server.connect(local_peer(7)).expect("accepted");
+        let mut run_earlier = |command: &str| {
+            let input = format!("{command}\r\n");
+            let mut out = Vec::new();
+            fixture.server.execute_at(&mut session, input.as_bytes(), &mut out, true, earlier_us);
+            String::from_utf8_lossy(&out).lines().last().expect("a reply").to_owned()
+        };
+        run_earlier(USER);
+        let token = run_earlier("FERRICSTORE.TOKEN CREATE shop EX 60");
+        assert_eq!(run_earlier(&format!("AUTH {token}")), "+OK");
+        assert_eq!(review(&fixture.server, &mut || false), Ok(()));
+        assert!(session.is_closing());
+        assert_eq!(fixture.run("FERRICSTORE.TOKEN LIST"), "*0\r\n");
     }
 
     #[test]

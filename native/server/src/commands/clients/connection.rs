@@ -9,15 +9,16 @@ use ferric_values::pattern::is_option;
 use super::check_name;
 use crate::base::clock::steady_ms;
 use crate::base::control::Control;
-use crate::commands::acl::tokens::holder;
 use crate::commands::administration::module::put_modules;
 use crate::commands::discovery::roles;
+use crate::features::tokens::holder;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::discovery::Service;
 use crate::node::forward::login::{has_current_users, unverified_login};
 use crate::node::session::protocol_number;
 use crate::state::acl::tokens;
 use crate::state::acl::{CallOrigin, DEFAULT};
+use crate::state::clients::Credential;
 
 /// The command handlers.
 pub(crate) const HANDLERS: Handlers = &[
@@ -82,13 +83,14 @@ fn authenticate(
     let answer = ctx.caller.session.running.answer.as_ref();
     let is_confirmed = answer.is_some() || ctx.caller.session.forward.is_remote;
     let unverified = if is_confirmed { None } else { unverified_login(ctx.caller.server) };
-    let holder = match answer.and_then(|answer| answer.holder_of(password)) {
-        Some(name) => name.and_then(|name| acl.find(name)),
-        None => holder(ctx, password)?,
+    let (holder, tied) = match answer.and_then(|answer| answer.holder_of(password)) {
+        Some(name) => (name.and_then(|name| acl.find(name)), None),
+        None => holder(ctx.caller.server, ctx.access, password)?.unzip(),
     };
     // Client libraries that are given a password alone may add the default user's name.
     let holder = holder.filter(|it| user == DEFAULT || user == it.name());
     let is_token_in_doubt = holder.is_some() && !has_current_users(ctx.caller.server);
+    let token = holder.is_some().then(|| password.into());
     let account = match holder {
         Some(holder) => Some(holder),
         // A revoked or expired token must not be accepted as the password of a `nopass` user.
@@ -105,7 +107,14 @@ fn authenticate(
         acl.note("auth", origin, command, user, ctx.caller.session.client());
         return Err(WRONG_PASSWORD);
     };
-    ctx.caller.session.log_in(account);
+    let is_per_request = ctx.caller.session.is_http();
+    let password = match token {
+        Some(_) => tied,
+        None if is_per_request => account.user().accepted_password(password),
+        None => None,
+    };
+    let credential = Credential { token, password, is_per_request };
+    ctx.caller.session.log_in_with(account, credential);
     ctx.caller.session.forward.unverified = unverified.map(|it| it.by_token(is_token_in_doubt));
     Ok(())
 }

@@ -378,3 +378,12 @@ fn the_data_port_needs_no_sentinel_unless_it_is_left_to_its_default() {
         assert_eq!(discovery.service_of(&peer(6383)), expected, "{name}");
     }
 }
+
+#[test]
+fn a_change_of_the_default_user_leaves_sentinel_subscribers_connected() {
+    let fixture = server(None, &[]);
+    let mut subscriber = Client::of(&fixture, SENTINEL);
+    assert!(subscriber.run("SUBSCRIBE +switch-master").ends_with(":1 "));
+    assert_eq!(Client::of(&fixture, PLAIN).run("ACL SETUSER default reset"), "+OK ");
+    assert!(!subscriber.1.is_closing());
+}

@@ -5,8 +5,8 @@ use ferric_engine::Lsn;
 
 use crate::base::progress::Next;
 use crate::node::server::Server;
+use crate::node::server::connect::connect_own;
 use crate::node::session::Session;
-use crate::state::clients::{Peer, Transport};
 use crate::state::replicaof::shown;
 
 /// Runs one command at a time, without waiting for it.
@@ -43,11 +43,7 @@ impl Caller {
     }
 
     fn call(&mut self, server: &Server, args: &[&[u8]]) -> Option<Result<Lsn, String>> {
-        let connect = || {
-            let address = "replication".into();
-            let transport = Transport::Embedded;
-            server.connect(Peer { address, local: String::new(), transport, loopback: true })
-        };
+        let connect = || connect_own(server, "replication");
         let session = match self.session.take().map_or_else(connect, Ok) {
             Ok(session) => self.session.insert(session),
             Err(reply) => return Some(Err(shown(reply.as_bytes()))),

@@ -301,6 +301,11 @@ impl Acl {
     /// Deletes a user. Its connected clients lose all permissions.
     pub fn remove(&self, name: &[u8]) -> Option<Arc<Account>> {
         let _changing = self.changing.lock();
+        self.delete(name)
+    }
+
+    /// Like `remove`, for a caller that holds `changing`.
+    fn delete(&self, name: &[u8]) -> Option<Arc<Account>> {
         let account = self.users.write().remove(name)?;
         self.slow_users.fetch_sub(account.user().has_slow_password().into(), Relaxed);
         account.close();
@@ -318,9 +323,9 @@ impl Acl {
         text
     }
 
-    /// Replaces all users with those of the file. The default user is updated in place; clients of
-    /// all other previous users lose their permissions. `password` is the hash of `requirepass`,
-    /// which overrides the file.
+    /// Replaces all users with those of the file. Users that remain are updated in place, so that
+    /// their clients stay logged in. `password` is the hash of `requirepass`, which overrides the
+    /// file.
     ///
     /// # Errors
     /// The errors in the file, on one line. Nothing is changed.
@@ -392,17 +397,13 @@ impl Acl {
         if !password.is_empty() {
             default.require_hashes(&String::from_utf8_lossy(password));
         }
-        let mut accounts = BTreeMap::from([(DEFAULT.into(), Arc::clone(&self.default))]);
-        accounts.extend(users.into_iter().map(|(name, user)| {
-            let account = Account::new(&name, user);
-            (name, account)
-        }));
-        let slow = accounts.values().filter(|account| account.user().has_slow_password()).count();
-        let before = std::mem::replace(&mut *self.users.write(), accounts);
-        self.slow_users.store(slow, Relaxed);
-        self.set(&self.default, default);
-        let gone = before.values().filter(|account| !Arc::ptr_eq(account, &self.default));
-        gone.for_each(|account| account.close());
+        users.insert(DEFAULT.into(), default);
+        for gone in self.users().iter().filter(|it| !users.contains_key(it.name())) {
+            self.delete(gone.name());
+        }
+        for (name, user) in users {
+            self.store(&name, user);
+        }
         self.mark_unchanged();
         Ok(())
     }

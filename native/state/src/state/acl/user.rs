@@ -168,6 +168,20 @@ impl User {
         self.selectors().any(|selector| selector.commands.allow(entry, &[]))
     }
 
+    /// Whether the user could log in and run some call of this command.
+    pub(crate) fn may_open(&self, entry: &CommandEntry, scope: DatabaseScope) -> bool {
+        let allows = |it: &Selector| {
+            it.commands.allow_some_call(entry) && it.databases.check(entry, &[], scope).is_ok()
+        };
+        self.enabled && self.selectors().any(allows)
+    }
+
+    /// The stored form of a password that has just been accepted.
+    pub fn accepted_password(&self, plaintext: &[u8]) -> Option<Password> {
+        let given = Candidate::new(plaintext);
+        self.passwords.iter().find(|own| own.is_known(&given)).cloned()
+    }
+
     /// Whether a selector allows the command and reading every key besides.
     pub fn reads_all_keys(
         &self,

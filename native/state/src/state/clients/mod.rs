@@ -1,5 +1,6 @@
 //! The registry of connected clients, for CLIENT LIST, CLIENT KILL and INFO.
 
+mod access;
 mod cancellation;
 pub mod intake;
 pub mod orphans;
@@ -25,6 +26,8 @@ use crate::state::pubsub::mailbox::{MailEvent, Mailbox, Message, PutOutcome};
 use crate::state::tracking::mode::Mode;
 use crate::state::uncommitted::{Commit, Hold, Holder};
 use output_limits::OutputLimit;
+
+pub use access::Credential;
 
 /// The name of `import`'s connections, whose writes evict nothing for a search index. A name reaches
 /// the leader through followers of every release.
@@ -79,6 +82,12 @@ pub struct Client {
     pub identity: Mutex<Identity>,
     /// The user that the client is logged in as.
     pub account: ArcSwap<Account>,
+    /// What it has logged in with. Locked while `account` changes.
+    pub credential: Mutex<Credential>,
+    /// The command that has turned the connection into an export or a replica's stream.
+    pub transfer: OnceLock<&'static table::CommandEntry>,
+    /// The client uses the Sentinel port, where there are no users.
+    pub is_sentinel: AtomicBool,
     pub last_ms: AtomicU64,
     pub db: AtomicU16,
     pub protocol: AtomicU8,
@@ -169,6 +178,9 @@ impl Client {
             created_ms: now_ms,
             identity: Mutex::default(),
             account: ArcSwap::from(Arc::clone(account)),
+            credential: Mutex::default(),
+            transfer: OnceLock::new(),
+            is_sentinel: AtomicBool::new(false),
             last_ms: AtomicU64::new(now_ms),
             db: AtomicU16::new(0),
             protocol: AtomicU8::new(protocol),
