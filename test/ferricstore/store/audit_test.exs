@@ -2,6 +2,7 @@ defmodule FerricStore.Store.AuditTest do
   use ExUnit.Case, async: true
   import FerricStore.Test.Stores
   alias FerricStore.Store
+  alias FerricStore.Test.HTTP
 
   test "what administrators do is written to a file, without passwords" do
     path = Path.join(temporary_directory(), "audit")
@@ -26,6 +27,15 @@ defmodule FerricStore.Store.AuditTest do
     :ok = FerricStore.command(store, ~w(CONFIG SET timeout 77))
     stop_supervised!({Store, store})
     assert File.read!(path) =~ ~s(ran config set "timeout")
+  end
+
+  test "the first part of a wrong bearer value is not logged as a user's name" do
+    path = Path.join(temporary_directory(), "audit")
+    store = start_store(audit: path, password: "hunter:2")
+    port = start_rest(store)
+    assert {401, _, _} = HTTP.request(port, :post, "/ping", "", HTTP.bearer("hunter:2"))
+    assert [%{"username" => "(unknown)"}] = FerricStore.command(store, ~w(ACL LOG))
+    wait_until(fn -> File.read!(path) =~ ~S|denied auth "AUTH" user="(unknown)"| end)
   end
 
   test "a store that opens in the background is audited" do

@@ -206,7 +206,8 @@ fn entry(
     let is_quick =
         has(Flag::Fast) && !has(Flag::NoScript) && !has(Flag::Blocking) && !command.keys.is_empty();
     let routing = routing_traits(&full_name, command);
-    let traits = command.traits.iter().chain(routing.iter().flatten());
+    let audited = has(Flag::Admin).then_some(&Trait::Audited);
+    let traits = command.traits.iter().chain(routing.iter().flatten()).chain(audited);
     let traits = traits.fold(0, |bits, &which| bits | 1 << which as u8);
     let (spread, max_single_key_args) =
         (spread_of(&full_name, command), max_single_key_args(command));

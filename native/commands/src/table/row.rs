@@ -93,8 +93,8 @@ pub enum Trait {
     RunsScript,
     /// Fails while nothing can be written, so that health checks notice.
     ChecksHealth,
-    /// Flushes or swaps databases, which is relevant for auditing.
-    Wipes,
+    /// Has an event in the audit log. [`Flag::Admin`] implies it.
+    Audited,
     /// Needs only the names, types and expiry times of its keys.
     ReadsNoValue,
     /// Changes only its key's expiry, for which a short value is written again and a long one is

@@ -318,7 +318,8 @@ const SECURITY: &[Setting] = &[
         .config("aclfile", Immutable),
     setting("disabled-commands", Words, "")
         .doc("Commands and subcommands that nobody may run. Example: `flushall,keys,config|set`."),
-    setting("audit", Audit, "off").doc("Where denied and administrative commands are recorded."),
+    setting("audit", Audit, "off")
+        .doc("Where logins, denials and administrative commands are recorded."),
     parameter("password-hash", Choice(&["argon2id", "sha256"]), "sha256")
         .doc("Hash function for the passwords that `ACL SETUSER` adds."),
     parameter("acl-pubsub-default", Choice(&["allchannels", "resetchannels"]), "resetchannels")

@@ -2,6 +2,7 @@
 //! through the [seams](crate::node::seams) that the server was opened with.
 
 mod async_databases;
+mod audit;
 pub mod cold;
 pub mod executor;
 pub mod memory;

@@ -8,9 +8,10 @@ use ferric_engine::account::{Purpose, SMALL_WORK_BYTES};
 use ferric_runtime::time;
 
 use crate::execution::cold::{self, Keyspace};
-use crate::execution::memory;
 use crate::execution::run::{ExecutionEnv, run};
+use crate::execution::{audit, memory};
 use crate::node::context::{Args, Context, Fault, Invocation, Outcome, Rerun};
+use crate::state::audit::CommandOutcome;
 use crate::state::statistics::key_profile::Cost;
 use crate::state::statistics::monitors::{self, Origin};
 use crate::state::statistics::observation::request_len;
@@ -93,6 +94,12 @@ pub fn nested(ctx: &mut Context<'_, '_>, entry: &'static CommandEntry, args: Arg
         Err(Fault::Counted(text)) => (Some(text), true),
         Err(fault) => return Err(fault),
     };
+    if entry.is(Trait::Audited) && server.audit().is_on() {
+        let reply = ctx.reply.as_slice().get(mark..).unwrap_or_default();
+        let outcome =
+            text.as_deref().map_or(CommandOutcome::Succeeded(reply), CommandOutcome::Failed);
+        audit::nested(server, session, (entry, args), outcome, ctx.in_script || of_script);
+    }
     if is_charged {
         memory::charge_writes(ctx.access, ctx.events, &[])?;
     }

@@ -1,5 +1,5 @@
-//! Arguments that are hidden from the slow log, MONITOR and the audit log: passwords and user
-//! names.
+//! Arguments that are hidden from the slow log and MONITOR: passwords and user names. The audit
+//! log starts from the same list, and shows those that it knows to be no secret.
 
 use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, WRAPPED_AT, named_by, wrapped};

@@ -23,7 +23,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "swapdb",
-        traits: &[Trait::Wipes],
+        traits: &[Trait::Audited],
         arity: 3,
         flags: &[Write, Fast],
         categories: &["keyspace", "write", "fast", "dangerous"],
@@ -36,7 +36,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "flushdb",
-        traits: &[Trait::Wipes],
+        traits: &[Trait::Audited],
         arity: -1,
         flags: &[Write],
         categories: WHOLE,
@@ -51,7 +51,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "flushall",
-        traits: &[Trait::Wipes],
+        traits: &[Trait::Audited],
         arity: -1,
         flags: &[Write],
         categories: WHOLE,

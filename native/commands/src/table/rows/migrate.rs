@@ -6,7 +6,7 @@ use crate::table::{Begin, Command, Find, Flag, KeySpec};
 /// This module's rows of the command table.
 pub static COMMANDS: &[Command] = &[Command {
     name: "migrate",
-    traits: &[Trait::LeavesDatabase, Trait::WritesElsewhere],
+    traits: &[Trait::LeavesDatabase, Trait::WritesElsewhere, Trait::Audited],
     arity: -6,
     flags: &[Flag::Write, Flag::MovableKeys],
     categories: &["keyspace", "write", "slow", "dangerous"],

@@ -41,7 +41,7 @@ pub static COMMANDS: &[Command] = &[
 static SUBCOMMANDS: &[Command] = &[
     Command {
         name: "flush",
-        traits: &[Trait::Wipes],
+        traits: &[Trait::Audited],
         arity: 2,
         flags: &[Write, Admin, NoScript, NoMulti],
         categories: &["admin", "write", "slow", "dangerous"],

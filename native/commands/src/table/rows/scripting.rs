@@ -161,6 +161,7 @@ const SCRIPT: &[Command] = &[
     Command {
         name: "flush",
         arity: -2,
+        traits: &[Trait::Audited],
         tips: ALL_NODES,
         summary: "Forgets all scripts.",
         complexity: "O(N) for N scripts",
@@ -180,6 +181,7 @@ const SCRIPT: &[Command] = &[
     Command {
         name: "kill",
         arity: 2,
+        traits: &[Trait::Audited],
         flags: &[NoScript, AllowBusy],
         tips: &["request_policy:all_shards", "response_policy:one_succeeded"],
         summary: "Ends a script that runs.",
@@ -222,6 +224,7 @@ const FUNCTION: &[Command] = &[
     Command {
         name: "delete",
         arity: 3,
+        traits: &[Trait::Audited],
         summary: "Deletes a library and its functions.",
         complexity: "O(N) for N functions",
         of_server: true,
@@ -238,6 +241,7 @@ const FUNCTION: &[Command] = &[
     Command {
         name: "flush",
         arity: -2,
+        traits: &[Trait::Audited],
         summary: "Deletes all libraries.",
         complexity: "O(N) for N functions",
         of_server: true,
@@ -255,6 +259,7 @@ const FUNCTION: &[Command] = &[
     Command {
         name: "kill",
         arity: 2,
+        traits: &[Trait::Audited],
         flags: &[NoScript, AllowBusy],
         tips: &["request_policy:all_shards", "response_policy:one_succeeded"],
         summary: "Ends a function that runs.",
@@ -274,6 +279,7 @@ const FUNCTION: &[Command] = &[
     Command {
         name: "load",
         arity: -3,
+        traits: &[Trait::Audited],
         flags: &[Write, DenyOom, NoScript],
         summary: "Adds a library of functions.",
         complexity: "O(N) for N bytes, and what the library does",
@@ -283,6 +289,7 @@ const FUNCTION: &[Command] = &[
     Command {
         name: "restore",
         arity: -3,
+        traits: &[Trait::Audited],
         flags: &[Write, DenyOom, NoScript],
         summary: "Adds the libraries of a payload.",
         complexity: "O(N) for N functions",

@@ -3,7 +3,7 @@
 use crate::table::Flag::{
     Admin, DenyOom, Loading, MayReplicate, NoMulti, NoScript, Readonly, Stale, Write,
 };
-use crate::table::{Begin, Command, Find, KeySpec};
+use crate::table::{Begin, Command, Find, KeySpec, Trait};
 
 const READ: Command = Command {
     flags: &[Readonly],
@@ -19,6 +19,7 @@ const CREATE: Command = Command {
     name: "ft.create",
     arity: -3,
     flags: &[Write, DenyOom],
+    traits: &[Trait::Audited],
     categories: &["search", "write", "slow"],
     summary: "Creates an index of the hashes or JSON documents with certain key prefixes.",
     complexity: "O(1), and in the background O(N) with N keys in the database",
@@ -29,6 +30,7 @@ const DROP: Command = Command {
     name: "ft.dropindex",
     arity: -2,
     flags: &[Write],
+    traits: &[Trait::Audited],
     categories: &["search", "write", "slow", "dangerous"],
     since: "2.0.0",
     summary: "Removes an index, and optionally its documents.",

@@ -172,12 +172,7 @@ impl Batch<'_> {
             added = self.charge_queue();
         }
         match added {
-            Ok(()) => {
-                self.reply.raw(b"+QUEUED\r\n");
-                if self.audited {
-                    self.server.audit().ran(entry, args, self.session.client());
-                }
-            }
+            Ok(()) => self.reply.raw(b"+QUEUED\r\n"),
             Err(fault) => {
                 let mut emptied = Multi::default();
                 emptied.refused = true;
@@ -239,6 +234,7 @@ impl Batch<'_> {
     pub(super) fn refuse(&mut self, refused: Refusal) {
         // The command may have been waiting.
         self.session.command_done();
+        self.session.audit = None;
         self.access.keep_locked(false);
         if let Some(index) = refused.index {
             self.server.stats().rejected(index);

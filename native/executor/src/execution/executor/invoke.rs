@@ -13,6 +13,7 @@ use crate::base::control::Control;
 use crate::base::errors::OwnError;
 use crate::base::progress::Next;
 use crate::execution::async_databases::stays_async;
+use crate::execution::audit;
 use crate::execution::order::take_earlier_mail;
 use crate::execution::run::{ExecutionEnv, run_each};
 use crate::node::context::{Args, Fault, Invocation, Outcome, Rerun};
@@ -120,6 +121,9 @@ impl<'c> Batch<'c> {
                 // If it goes on to block, it comes before the clients that arrive meanwhile.
                 self.session.running.since_us = self.now_us;
             }
+            if self.audited && *next == Next::Waiting {
+                audit::waiting(self.server, self.session, (entry, args));
+            }
             self.session.note_stop(next, self.server.engine());
         } else {
             let took = self.meter.end();
@@ -139,7 +143,8 @@ impl<'c> Batch<'c> {
             }
             if self.audited {
                 self.unlock_unless_reporting();
-                self.server.audit().ran(entry, args, self.session.client());
+                let reply = self.reply.as_slice().get(mark..).unwrap_or_default();
+                audit::finished(self.server, self.session, (entry, args), reply);
             }
             if tracks {
                 self.session.end_caching_choice(entry);

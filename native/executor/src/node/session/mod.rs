@@ -23,6 +23,7 @@ use crate::node::forward::round::Forward;
 use crate::node::seams::OutputSource;
 use crate::state::acl::Acl;
 use crate::state::acl::account::Account;
+use crate::state::audit::Pending;
 use crate::state::blocked::{Blocked, Ready, Waiter};
 use crate::state::clients::orphans::Orphan;
 use crate::state::clients::{Client, Clients, Credential, Identity, Peer, Transport};
@@ -96,6 +97,8 @@ pub struct Session {
     libraries: Option<Arc<Libraries>>,
     /// Set once the open transaction has changed the users or settings of a cluster.
     pub(crate) catalog_undo: Option<Undo>,
+    /// The running command's audit events. Not in `running`, which every command resets.
+    pub(crate) audit: Option<Box<Pending>>,
     /// Set while the client is a monitor.
     monitoring: Option<MonitorGuard>,
     tracking: Option<TrackingGuard>,
@@ -179,6 +182,7 @@ impl Session {
             subscriptions: None,
             libraries: None,
             catalog_undo: None,
+            audit: None,
             monitoring: None,
             tracking: None,
             blocked: None,

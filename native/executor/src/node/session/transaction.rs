@@ -37,6 +37,9 @@ impl Session {
     /// subscriptions.
     pub fn commit(&mut self, scripts: &Scripts, access: &Access<'_>) {
         self.catalog_undo = None;
+        if let Some(events) = &mut self.audit {
+            events.commit();
+        }
         if let Some(libraries) = self.libraries.take() {
             scripts.install(libraries, access.depends_on());
         }
@@ -51,6 +54,9 @@ impl Session {
         self.previewed_at_us = None;
         self.catalog_undo = None;
         self.running.monitor_lines.clear();
+        if let Some(events) = &mut self.audit {
+            events.roll_back();
+        }
         if let Some(subscriptions) = &mut self.subscriptions {
             subscriptions.roll_back();
         }

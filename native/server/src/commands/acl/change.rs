@@ -1,11 +1,15 @@
 //! ACL SETUSER, DELUSER, LOAD and SAVE.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use crate::node::catalog::changes as catalog;
 use crate::node::catalog::has_catalog;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::disconnect::{disconnect, revoked_clients};
 use crate::node::fence;
-use crate::state::acl::{DEFAULT, is_word};
+use crate::state::acl::{Acl, DEFAULT, User, is_word};
+use crate::state::audit::Record;
 
 pub(crate) const HANDLERS: Handlers =
     &[("acl|deluser", deluser), ("acl|load", load), ("acl|save", save), ("acl|setuser", setuser)];
@@ -63,6 +67,28 @@ fn deluser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `ACL LOAD`
 fn load(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+    let acl = ctx.caller.server.acl();
+    let before = acl.audit().is_on().then(|| users_by_name(acl));
+    let outcome = load_users(ctx);
+    // The command's own event cannot say what the file has changed.
+    if let Some(before) = before {
+        let after = users_by_name(acl);
+        let removed = before.keys().filter(|name| !after.contains_key(*name));
+        for name in after.keys().chain(removed) {
+            let user = after.get(name).map(|user| &**user);
+            if user.map(User::rules) != before.get(name).map(|user| user.rules()) {
+                acl.audit().add(Record::change_of_user(name, user, ctx.caller.session.client()));
+            }
+        }
+    }
+    outcome
+}
+
+fn users_by_name(acl: &Acl) -> BTreeMap<Vec<u8>, Arc<User>> {
+    acl.users().iter().map(|account| (account.name().to_vec(), account.user())).collect()
+}
+
+fn load_users(ctx: &mut Context<'_, '_>) -> Outcome {
     let refusal = |errors: String| {
         format!(
             "ERR {errors}WARNING: ACL errors detected, no change to the previously active ACL \

@@ -1,5 +1,7 @@
 //! Commands about the connection itself: AUTH, HELLO, PING, ECHO, QUIT, RESET.
 
+use std::sync::Arc;
+
 use ferric_commands::RedisVersion;
 use ferric_commands::families::as_c_string;
 use ferric_resp::Protocol;
@@ -17,7 +19,8 @@ use crate::node::discovery::Service;
 use crate::node::forward::login::{has_current_users, unverified_login};
 use crate::node::session::protocol_number;
 use crate::state::acl::tokens;
-use crate::state::acl::{CallOrigin, DEFAULT};
+use crate::state::acl::{Account, CallOrigin, DEFAULT};
+use crate::state::audit::{Record, UNKNOWN_USER};
 use crate::state::clients::Credential;
 
 /// The command handlers.
@@ -73,12 +76,7 @@ fn authenticate(
     }
     let user = named.unwrap_or(DEFAULT);
     if ctx.caller.session.service.is_sentinel() {
-        if !ctx.caller.server.node.discovery.accepts(password) {
-            acl.attempts().failed(ctx.caller.session.peer(), now_ms);
-            return Err(WRONG_PASSWORD);
-        }
-        ctx.caller.session.service = Service::Sentinel { is_logged_in: true };
-        return Ok(());
+        return authenticate_for_sentinel(ctx, command, password);
     }
     let answer = ctx.caller.session.running.answer.as_ref();
     let is_confirmed = answer.is_some() || ctx.caller.session.forward.is_remote;
@@ -104,6 +102,9 @@ fn authenticate(
         acl.attempts().failed(ctx.caller.session.peer(), now_ms);
         let origin =
             if ctx.access.is_in_transaction() { CallOrigin::Multi } else { CallOrigin::Top };
+        // HTTP takes what precedes a colon for a name, also in a password that is given alone.
+        let is_name = !ctx.caller.session.is_http() || acl.find(user).is_some();
+        let user = if is_name { user } else { UNKNOWN_USER };
         acl.note("auth", origin, command, user, ctx.caller.session.client());
         return Err(WRONG_PASSWORD);
     };
@@ -113,9 +114,44 @@ fn authenticate(
         None if is_per_request => account.user().accepted_password(password),
         None => None,
     };
-    let credential = Credential { token, password, is_per_request };
-    ctx.caller.session.log_in_with(account, credential);
+    log_in(ctx, account, Credential { token, password, is_per_request });
     ctx.caller.session.forward.unverified = unverified.map(|it| it.by_token(is_token_in_doubt));
+    Ok(())
+}
+
+fn log_in(ctx: &mut Context<'_, '_>, account: Arc<Account>, credential: Credential) {
+    let audit = ctx.caller.server.audit();
+    let session = &mut *ctx.caller.session;
+    let is_renewal = credential.is_per_request
+        && Arc::ptr_eq(session.account(), &account)
+        && *session.client().credential.lock() == credential;
+    session.log_in_with(account, credential);
+    // A leader only confirms the token of a login on another node.
+    if audit.is_on() && !is_renewal && !session.forward.is_remote {
+        audit.add(Record::login(session.client()));
+    }
+}
+
+/// The Sentinel port has one password and no users.
+fn authenticate_for_sentinel(
+    ctx: &mut Context<'_, '_>,
+    command: &[u8],
+    password: &[u8],
+) -> Outcome {
+    let server = ctx.caller.server;
+    let client = ctx.caller.session.client();
+    let is_accepted = server.node.discovery.accepts(password);
+    if server.audit().is_on() {
+        server.audit().add(match is_accepted {
+            true => Record::login(client),
+            false => Record::denial("auth", command, DEFAULT, client),
+        });
+    }
+    if !is_accepted {
+        server.acl().attempts().failed(&client.peer, steady_ms());
+        return Err(WRONG_PASSWORD);
+    }
+    ctx.caller.session.service = Service::Sentinel { is_logged_in: true };
     Ok(())
 }
 

@@ -387,3 +387,14 @@ fn a_change_of_the_default_user_leaves_sentinel_subscribers_connected() {
     assert_eq!(Client::of(&fixture, PLAIN).run("ACL SETUSER default reset"), "+OK ");
     assert!(!subscriber.1.is_closing());
 }
+
+#[test]
+fn logins_on_the_sentinel_port_are_audited() {
+    let fixture = server(None, &[("sentinel-password", "word")]);
+    fixture.server.audit().turn_on();
+    Client::of(&fixture, SENTINEL).run("AUTH wrong\r\nAUTH word");
+    let events = fixture.server.audit().take();
+    let of_port = events.iter().filter(|it| it.text.contains(" port=sentinel"));
+    let verbs: Vec<_> = of_port.filter_map(|it| it.text.split(' ').next()).collect();
+    assert_eq!(verbs, ["denied", "accepted"]);
+}

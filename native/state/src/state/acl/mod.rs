@@ -36,7 +36,7 @@ use ferric_runtime::sync::{Mutex, RwLock};
 
 use crate::base::clock::{steady_ms, wall_clock_us};
 use crate::base::options::ServerOptions;
-use crate::state::audit::Audit;
+use crate::state::audit::{Audit, Record, UNKNOWN_USER};
 use crate::state::clients::Client;
 use attempts::LoginThrottle;
 use password::Candidate;
@@ -449,7 +449,9 @@ impl Acl {
         client: &Client,
     ) {
         if self.audit.is_on() {
-            self.audit.denied(reason, object, user, client);
+            let is_user = client.account.load().name() == user || self.find(user).is_some();
+            let user = if is_user { user } else { UNKNOWN_USER };
+            self.audit.add(Record::denial(reason, object, user, client));
         }
         let time_ms = wall_clock_us() / 1000;
         let mut line = String::new();

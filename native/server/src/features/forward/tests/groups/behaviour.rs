@@ -513,3 +513,20 @@ fn a_node_connects_to_the_followers_of_another_group_only_for_its_subscribers() 
     world.pass(100);
     assert_eq!(peers(&world), 1);
 }
+
+#[test]
+fn each_leader_audits_the_forwarded_commands_that_it_applies() {
+    let (mut world, [mut client]) = two_groups([1]);
+    client.run(&mut world, "ACL SETUSER u on >p +@all; AUTH u p");
+    world.servers.iter().for_each(|server| server.audit().turn_on());
+    assert_eq!(client.run(&mut world, "FLUSHALL"), "OK");
+    let address = format!("addr={} ", client.session.client().address());
+    for (node, count) in [(0, 1), (1, 0), (2, 0), (3, 1)] {
+        let events = world.servers[node].audit().take();
+        assert_eq!(events.len(), count, "{node}: {events:?}");
+        for event in events {
+            let is_named = event.text.starts_with("ran flushall user=\"u\"");
+            assert!(is_named && event.text.contains(&address), "{event:?}");
+        }
+    }
+}
