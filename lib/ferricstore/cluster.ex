@@ -16,7 +16,8 @@ defmodule FerricStore.Cluster do
 
   use GenServer
   require Logger
-  alias FerricStore.Cluster.{ClockSkew, Groups, Membership, Recovery, Report, Split}
+  alias FerricStore.Cluster.{ClockSkew, Groups, Membership, Move, Rebalance}
+  alias FerricStore.Cluster.{Recovery, Report, Split}
   alias FerricStore.{Advice, Native, Store}
 
   @typedoc "A node's role. It is `:blank` before bootstrap and `:seeking` while no leader is known."
@@ -120,15 +121,17 @@ defmodule FerricStore.Cluster do
   It receives a snapshot, catches up, and then votes.
   """
   @spec add(String.t(), keyword()) :: outcome()
-  def add(node, options \\ []), do: advise(options, &Membership.add(node, &1))
+  def add(node, options \\ []), do: change("add", [node], options, &Membership.add(node, &1))
 
   @doc "Replaces a member by the node that is running under its name with an empty data directory."
   @spec replace(String.t(), keyword()) :: outcome()
-  def replace(name, options \\ []), do: advise(options, &Membership.replace(name, &1))
+  def replace(name, options \\ []),
+    do: change("replace", [name], options, &Membership.replace(name, &1))
 
   @doc "Removes a member, whether it is running or not. A leader first transfers its leadership."
   @spec remove(String.t(), keyword()) :: outcome()
-  def remove(name, options \\ []), do: advise(options, &Membership.remove(name, &1))
+  def remove(name, options \\ []),
+    do: change("remove", [name], options, &Membership.remove(name, &1))
 
   @doc """
   Transfers leadership to the named member, or with `nil` to the most up-to-date one. A member whose
@@ -136,7 +139,7 @@ defmodule FerricStore.Cluster do
   """
   @spec transfer_leader(String.t() | nil, keyword()) :: outcome()
   def transfer_leader(name \\ nil, options \\ []),
-    do: advise(options, &Membership.transfer_leader(name, &1))
+    do: change("transfer-leader", List.wrap(name), options, &Membership.transfer_leader(name, &1))
 
   @doc """
   Ends a rolling upgrade, after which no node can be rolled back. If the nodes of a cluster of
@@ -144,7 +147,7 @@ defmodule FerricStore.Cluster do
   kept. With several groups, it finalizes each of them.
   """
   @spec finalize(keyword()) :: outcome()
-  def finalize(options \\ []), do: advise(options, &Groups.finalize(&1))
+  def finalize(options \\ []), do: change("finalize", [], options, &Groups.finalize(&1))
 
   @doc """
   Gives part of a group's slots to new nodes, each `"name@host"` or `"name@host:port"`, that are
@@ -159,14 +162,15 @@ defmodule FerricStore.Cluster do
       to carry it out. With it, a first split needs `strict/2` to be on
   """
   @spec split([String.t()], keyword()) :: outcome()
-  def split(nodes, options \\ []), do: advise(options, &Split.run(nodes, &1))
+  def split(nodes, options \\ []), do: change("split", nodes, options, &Split.run(nodes, &1))
 
   @doc """
   Lets the listed nodes, which must all be running with empty data directories, form a new cluster
   although `FERRICSTORE_CLUSTER_BOOTSTRAP` is off.
   """
   @spec bootstrap(keyword()) :: outcome()
-  def bootstrap(options \\ []), do: advise(options, &FerricStore.Cluster.Bootstrap.run(&1))
+  def bootstrap(options \\ []),
+    do: change("bootstrap", [], options, &FerricStore.Cluster.Bootstrap.run(&1))
 
   @doc false
   @spec conditions() :: FerricStore.Cluster.SplitPlan.conditions()
@@ -177,7 +181,7 @@ defmodule FerricStore.Cluster do
 
   @doc "Gives up a split whose new group has not received its slots yet."
   @spec abort_split(keyword()) :: outcome()
-  def abort_split(options \\ []), do: advise(options, &Split.abort(&1))
+  def abort_split(options \\ []), do: change("split", [abort: true], options, &Split.abort(&1))
 
   @doc """
   Makes a group without slots of new nodes that are running with empty data directories. The option
@@ -185,7 +189,7 @@ defmodule FerricStore.Cluster do
   """
   @spec add_group([String.t()], keyword()) :: outcome()
   def add_group(nodes, options \\ []),
-    do: advise(options, &FerricStore.Cluster.NewGroup.add(nodes, &1))
+    do: change("add-group", nodes, options, &FerricStore.Cluster.NewGroup.add(nodes, &1))
 
   @doc """
   Moves slots, such as `"100-199,5000"`, to the group with this ID. Further options:
@@ -197,22 +201,22 @@ defmodule FerricStore.Cluster do
   """
   @spec move(String.t(), non_neg_integer(), keyword()) :: outcome()
   def move(slots, group, options \\ []),
-    do: advise(options, &FerricStore.Cluster.Move.run(slots, group, &1))
+    do: change("move", [slots: slots, to: group], options, &Move.run(slots, group, &1))
 
   @doc "Waits for the moves that have begun. The option `:rate` changes their rate."
   @spec await_moves(keyword()) :: outcome()
-  def await_moves(options \\ []), do: advise(options, &FerricStore.Cluster.Move.await(&1))
+  def await_moves(options \\ []), do: change("move", [], options, &Move.await(&1))
 
   @doc "Gives up a move that has not handed over its slots yet, even if its source is down."
   @spec abort_move(keyword()) :: outcome()
-  def abort_move(options \\ []), do: advise(options, &FerricStore.Cluster.Move.abort(&1))
+  def abort_move(options \\ []), do: change("move", [abort: true], options, &Move.abort(&1))
 
   @doc """
   Moves slots until the groups have about as many bytes each, or with `by: :load` as many commands.
   It takes the options of `move/3`.
   """
   @spec rebalance(keyword()) :: outcome()
-  def rebalance(options \\ []), do: advise(options, &FerricStore.Cluster.Rebalance.run(&1))
+  def rebalance(options \\ []), do: change("rebalance", [], options, &Rebalance.run(&1))
 
   @doc """
   Moves the slots of a group to the others, and removes it. It takes the options of `move/3`, and
@@ -220,7 +224,7 @@ defmodule FerricStore.Cluster do
   """
   @spec remove_group(non_neg_integer(), keyword()) :: outcome()
   def remove_group(group, options \\ []),
-    do: advise(options, &FerricStore.Cluster.Rebalance.remove_group(group, &1))
+    do: change("remove-group", [group], options, &Rebalance.remove_group(group, &1))
 
   @doc """
   Returns the keys, bytes and commands per second of each slot that has any. The first call reads
@@ -232,7 +236,8 @@ defmodule FerricStore.Cluster do
 
   @doc "Turns the refusal of commands that a split would refuse on or off."
   @spec strict(boolean(), keyword()) :: outcome()
-  def strict(on?, options \\ []), do: advise(options, &Split.strict(on?, &1))
+  def strict(on?, options \\ []),
+    do: change("strict", [if(on?, do: "on", else: "off")], options, &Split.strict(on?, &1))
 
   @doc """
   Returns each group's slots, keys, bytes, members and leader, the state of its `:nodes`, and its
@@ -246,21 +251,29 @@ defmodule FerricStore.Cluster do
   group as other nodes, it replaces those with `force: true`, unless one of them is running.
   """
   @spec meet(String.t(), keyword()) :: outcome()
-  def meet(node, options \\ []), do: advise(options, &FerricStore.Cluster.Meeting.meet(node, &1))
+  def meet(node, options \\ []),
+    do: change("meet", [node], options, &FerricStore.Cluster.Meeting.meet(node, &1))
 
   @doc """
   Makes this node the only member of a new cluster, after a majority has been lost for good.
   Acknowledged writes can be lost, so it only reports what it would do unless `force: true`.
   """
   @spec recover(keyword()) :: outcome()
-  def recover(options \\ []), do: advise(options, &Recovery.recover(&1))
+  def recover(options \\ []), do: change("recover", [], options, &Recovery.recover(&1))
 
   @doc """
   Lets this node count toward a majority although its data directory is a copy, and some voters are
   missing. Acknowledged writes can be lost, so it only reports that unless `force: true`.
   """
   @spec accept_copy(keyword()) :: outcome()
-  def accept_copy(options \\ []), do: advise(options, &Recovery.accept_copy(&1))
+  def accept_copy(options \\ []),
+    do: change("accept-copy", [], options, &Recovery.accept_copy(&1))
+
+  # Runs an operation that belongs in the audit log, under its name in `bin/ferricstore cluster`.
+  defp change(name, arguments, options, operation) do
+    shown = arguments ++ Enum.reject(options, fn {_name, value} -> is_function(value) end)
+    Store.Operation.run("cluster " <> name, shown, fn -> advise(options, operation) end)
+  end
 
   # The progress and the error of an operation may name a remedy.
   defp advise(options, operation) do

@@ -48,6 +48,8 @@ defmodule FerricStore.Signals do
     if store = Store.whereis(FerricStore), do: Process.monitor(store)
     :persistent_term.put({__MODULE__, :stopping}, true)
     Logger.notice("#{name} received - shutting down")
+    Store.Operation.act_as("(unknown)", "signal:0")
+    Store.Operation.started("shutdown", [name])
     {:noreply, :stopping, {:continue, :stop}}
   end
 

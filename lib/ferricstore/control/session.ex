@@ -14,9 +14,14 @@ defmodule FerricStore.Control.Session do
   """
 
   alias FerricStore.Control.Terminal
+  alias FerricStore.Store.Operation
 
   @request_timeout_ms 10_000
   @max_message_bytes 65_536
+  # Linux's SO_PEERCRED.
+  @peer_credentials {:raw, 1, 17, 12}
+  # The code that `rpc` and `remote` run may contain secrets, so only their names are recorded.
+  @audited ~w(stop restart rpc remote)
 
   @doc "Serves a connection that the calling process owns. `options` are `FerricStore.Control`'s."
   @spec serve(:gen_tcp.socket(), map()) :: :ok
@@ -25,7 +30,7 @@ defmodule FerricStore.Control.Session do
       [token | command] = :binary.split(request, <<0>>, [:global])
       allowed? = command == ["health"] or same_token?(token, options.token)
 
-      case if(allowed?, do: run(command, socket, options), else: {:error, "access denied"}) do
+      case if(allowed?, do: admit(command, socket, options), else: deny(socket)) do
         :ok -> :gen_tcp.send(socket, <<?x, 0>>)
         {:error, message} -> :gen_tcp.send(socket, [?x, 1, truncate(message)])
         :closed -> :ok
@@ -33,6 +38,30 @@ defmodule FerricStore.Control.Session do
     end
 
     :gen_tcp.close(socket)
+  end
+
+  defp admit(command, socket, options) do
+    {user, address} = peer(socket)
+    Operation.act_as(user, address)
+    name = List.first(command)
+    if name in @audited, do: Operation.started("control " <> name, [])
+    run(command, socket, options)
+  end
+
+  defp deny(socket) do
+    {user, _address} = peer(socket)
+    Operation.denied(user)
+    {:error, "access denied"}
+  end
+
+  defp peer(socket) do
+    case :os.type() == {:unix, :linux} and :inet.getopts(socket, [@peer_credentials]) do
+      {:ok, [{:raw, _level, _option, <<pid::native-32, uid::native-32, _gid::32>>}]} ->
+        {"uid:#{uid}", "control:#{pid}"}
+
+      _unavailable ->
+        {"(unknown)", "control:0"}
+    end
   end
 
   # The time reveals only the token's length. `:crypto` would load OpenSSL, which takes 5 MB.
@@ -112,7 +141,14 @@ defmodule FerricStore.Control.Session do
 
   defp await(socket, function) do
     session = self()
-    {worker, monitor} = spawn_monitor(fn -> send(session, {self(), guard(function)}) end)
+    {user, address} = peer(socket)
+
+    {worker, monitor} =
+      spawn_monitor(fn ->
+        Operation.act_as(user, address)
+        send(session, {self(), guard(function)})
+      end)
+
     :inet.setopts(socket, active: :once)
     {worker, relay(Terminal.new(socket), worker, monitor)}
   end

@@ -1,14 +1,15 @@
 defmodule FerricStore.Store.Audit do
   @moduledoc """
-  Writes down who was denied what, and what administrators did: into the log, or into a file of its own.
+  Writes the audit log, to the server's log or to a file of its own.
 
-  The engine notes such events while it runs commands, a thousand at most, and without passwords; this process takes
-  them once a second.
+  Once a second, this process takes the events that the engine has queued. It also takes those of
+  operations that are no commands, which may run before the store is open.
   """
 
   use GenServer
   require Logger
   alias FerricStore.{Native, Resident, Store}
+  alias FerricStore.Store.Names
 
   @typedoc "Where events go."
   @type sink :: :log | Path.t()
@@ -31,6 +32,26 @@ defmodule FerricStore.Store.Audit do
   @spec start_link(Store.name(), sink()) :: GenServer.on_start()
   def start_link(store, sink), do: GenServer.start_link(__MODULE__, {store, sink})
 
+  @doc "Writes an event at once, after those that are queued. Does nothing without an audit log."
+  @spec record(Store.name(), String.t()) :: :ok
+  def record(store, text), do: call(store, {:record, text})
+
+  @doc """
+  Like `record/2`, for an event that anyone can cause. Those of one second share a line, so `text`
+  must be one of a few.
+  """
+  @spec count(Store.name(), String.t()) :: :ok
+  def count(store, text), do: call(store, {:count, text})
+
+  defp call(store, {_kind, text} = request) do
+    case Names.whereis(store, __MODULE__) do
+      nil -> :ok
+      auditor -> GenServer.call(auditor, request)
+    end
+  catch
+    :exit, _stopped_or_stuck -> Logger.error("the audit log may lack this event: #{text}")
+  end
+
   @impl GenServer
   def init({store, sink}) do
     Resident.await_reloads()
@@ -39,15 +60,23 @@ defmodule FerricStore.Store.Audit do
     owner = Store.whereis(store)
     # The reply wakes this process once the store is open. A call would delay a stop until then.
     _request = :gen_server.send_request(owner, :await)
-    {:ok, attach(%{store: store, owner: owner, handle: nil, sink: sink}), @interval}
+    Names.register(store, __MODULE__, self())
+    :timer.send_interval(@interval, :write)
+    {:ok, attach(%{store: store, owner: owner, handle: nil, sink: sink, counts: %{}})}
   end
 
   @impl GenServer
-  def handle_info(_timeout_or_reply, state) do
-    state = attach(state)
-    write(state)
-    {:noreply, state, @interval}
+  def handle_call({:record, text}, _from, state) do
+    state = state |> attach() |> write()
+    write([{System.os_time(:millisecond), text}], state.sink)
+    {:reply, :ok, state}
   end
+
+  def handle_call({:count, text}, _from, state),
+    do: {:reply, :ok, %{state | counts: Map.update(state.counts, text, 1, &(&1 + 1))}}
+
+  @impl GenServer
+  def handle_info(_tick_or_reply, state), do: {:noreply, state |> attach() |> write()}
 
   @impl GenServer
   def terminate(_reason, state), do: state |> attach() |> write()
@@ -61,14 +90,15 @@ defmodule FerricStore.Store.Audit do
     end
   end
 
-  defp write(%{handle: nil}), do: :ok
-
-  defp write(%{handle: handle, sink: sink}) do
-    case Native.audit(handle) do
-      [] -> :ok
-      events -> write(events, sink)
-    end
+  defp write(state) do
+    queued = if state.handle, do: Native.audit(state.handle), else: []
+    now = System.os_time(:millisecond)
+    counted = for {text, count} <- state.counts, do: {now, "#{text} count=#{count}"}
+    write(queued ++ counted, state.sink)
+    %{state | counts: %{}}
   end
+
+  defp write([], _sink), do: :ok
 
   defp write(events, :log) do
     for {_time, text} <- events, do: Logger.notice("audit: " <> text)

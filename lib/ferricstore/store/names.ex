@@ -6,7 +6,7 @@ defmodule FerricStore.Store.Names do
   alias FerricStore.Store
 
   @typedoc "The module that a process of the store runs."
-  @type role :: Store | Store.Messenger
+  @type role :: Store | Store.Messenger | Store.Audit
 
   # A supervisor that does not answer in this time is busy starting or stopping its children.
   @answer_timeout_ms 1_000
