@@ -18,6 +18,7 @@ mod mapping;
 mod open_files;
 pub mod platform;
 mod posix;
+pub mod private;
 mod probe;
 pub mod sim;
 mod stamp;

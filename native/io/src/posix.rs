@@ -11,6 +11,7 @@ use std::time::UNIX_EPOCH;
 use super::batch::PoolReader;
 use super::{BatchReader, Descriptors, File, Io, LOCK_FILE, LockGuard, Mapping, OpenMode};
 use crate::platform::{Os, Platform, is_unsupported};
+use crate::private;
 
 /// Largest single write of [`File::fill_zero`]: large enough to keep the device busy, small enough
 /// not to matter as memory.
@@ -25,19 +26,13 @@ pub struct PosixIo;
 impl PosixIo {
     /// Opens a file as this back end's own type, for back ends that build on it.
     pub(super) fn open_file(self, path: &Path, mode: OpenMode) -> Result<PosixFile> {
-        let mut options = OpenOptions::new();
-        options.read(true);
-        match mode {
-            OpenMode::Read => {}
-            OpenMode::Write => {
-                options.write(true);
-            }
-            OpenMode::Create => {
-                options.write(true).create_new(true);
-            }
-        }
         // std opens everything with O_CLOEXEC, so that no child process inherits a data file.
-        Ok(PosixFile { file: options.open(path)? })
+        let file = match mode {
+            OpenMode::Read => fs::File::open(path),
+            OpenMode::Write => OpenOptions::new().read(true).write(true).open(path),
+            OpenMode::Create => private::options(path).create_new(true).open(path),
+        };
+        Ok(PosixFile { file: file? })
     }
 }
 
@@ -53,7 +48,7 @@ impl Io for PosixIo {
             .take_while(|d| !d.is_dir())
             .collect();
         for dir in missing.into_iter().rev() {
-            match fs::create_dir(dir) {
+            match private::create_dir(dir) {
                 Err(e) if e.kind() == ErrorKind::AlreadyExists && dir.is_dir() => {}
                 result => result?,
             }
@@ -124,8 +119,7 @@ impl Io for PosixIo {
     }
 
     fn lock(&self, path: &Path) -> Result<Box<dyn LockGuard>> {
-        let file =
-            OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
+        let file = private::options(path).create(true).truncate(false).open(path)?;
         // flock(LOCK_EX | LOCK_NB): it belongs to the open file description, so that a second
         // guard of this process is refused too, and the kernel drops it when the process dies.
         let outcome = file.try_lock();

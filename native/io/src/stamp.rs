@@ -39,7 +39,7 @@ pub(super) fn create(path: &Path) -> Result<()> {
     // The markers of a directory have different threads, and none may record an unfinished stamp.
     static CREATING: Mutex<()> = Mutex::new(());
     let _creating = CREATING.lock();
-    let file = match fs::File::create_new(path) {
+    let file = match crate::private::options(path).create_new(true).open(path) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(()),
         file => file?,
     };

@@ -4,6 +4,7 @@ use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use ferric_engine::io::private;
 use ferric_engine::tools::{CheckReport, CorruptRange, Impact, SalvageReport};
 use ferric_server::sidecars::{NAMES, SETTINGS, STOPPED, USERS, verify as starts};
 
@@ -32,7 +33,8 @@ pub(crate) fn replace_corrupt(report: &mut SalvageReport, out: &Path) -> std::io
     let is_damaged = |known| report.found.corruptions.iter().any(|it| name(&it.file) == known);
     let (has_lost_users, has_lost_settings) = (is_damaged(USERS), is_damaged(SETTINGS));
     let replace = |known, text: &str| {
-        let mut file = fs::File::create(out.join(known))?;
+        let path = out.join(known);
+        let mut file = private::options(&path).create(true).truncate(true).open(&path)?;
         file.write_all(text.as_bytes())?;
         file.sync_all().and_then(|()| fs::File::open(out)?.sync_all())
     };

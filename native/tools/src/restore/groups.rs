@@ -10,7 +10,7 @@ use std::sync::Arc;
 use ferric_archive::restore::Target;
 use ferric_archive::{group_location, time};
 use ferric_bucket::Location;
-use ferric_engine::io::PosixIo;
+use ferric_engine::io::{Io, PosixIo};
 use ferric_engine::origin::TAKE_OVER_COMMAND;
 use ferric_server::archive::restore::{Summary, replace_group_record, set_unfinished};
 use ferric_server::groups::{describe, directory_name};
@@ -44,7 +44,7 @@ pub(super) fn execute(options: &Options, root: &Location, others: &[GroupId]) ->
 
 fn restore_all(options: &Options, root: &Location, others: &[GroupId], dir: &Path) -> Outcome<u8> {
     check_resumable(dir).map_err(|why| format!("{why}. To add one group, use --group"))?;
-    std::fs::create_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+    PosixIo.create_dir(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
     let mut found = Found::default();
     let outcome = restore_each(options, root, others, dir, &mut found);
     let outcome = outcome.and_then(|status| give_each_slot_once(options, &found).map(|()| status));

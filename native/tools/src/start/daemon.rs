@@ -6,6 +6,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use ferric_config::Environment;
+use ferric_engine::io::{Io, PosixIo};
 
 use crate::instance::{Identity, process};
 use crate::{EXIT_OK, EXIT_PROBLEM, Outcome};
@@ -27,7 +28,7 @@ pub(super) fn make_tmp(
     env: &Environment,
 ) -> Result<PathBuf, String> {
     let is_usable = |tmp: &Path| {
-        ["log", "pipe"].iter().all(|name| fs::create_dir_all(tmp.join(name)).is_ok())
+        ["log", "pipe"].iter().all(|name| PosixIo.create_dir(&tmp.join(name)).is_ok())
             && nix::unistd::access(&tmp.join("log"), nix::unistd::AccessFlags::W_OK).is_ok()
     };
     let tmp = if !env.raw("RELEASE_TMP").is_empty() || is_usable(&preferred) {

@@ -4,6 +4,8 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
+use ferric_engine::io::private;
+
 /// A file that is written as `NAME.partial`, which is removed unless [`OutputFile::commit`] is
 /// called. A partial file left by a killed process is replaced by the next attempt.
 pub struct OutputFile {
@@ -40,7 +42,7 @@ impl OutputFile {
             lock(&earlier)?;
             fs::remove_file(&partial)?;
         }
-        let file = File::create_new(&partial)?;
+        let file = private::options(&path).create_new(true).open(&partial)?;
         lock(&file)?;
         Ok(OutputFile { file, paths: Some((partial.into(), path)) })
     }

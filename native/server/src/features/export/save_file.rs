@@ -6,6 +6,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ferric_engine::io::private;
 use ferric_runtime::sync::Mutex;
 
 use super::OutputFile;
@@ -71,7 +72,8 @@ impl SaveFile {
         if lock.is_some() || self.path.parent() == Some(&self.data_dir) {
             return Ok(());
         }
-        let file = File::create(self.path.with_added_extension("lock"))?;
+        let path = self.path.with_added_extension("lock");
+        let file = private::options(&path).create(true).truncate(true).open(&path)?;
         file.try_lock().map_err(|error| match error {
             TryLockError::Error(error) => error,
             TryLockError::WouldBlock => io::Error::other(
