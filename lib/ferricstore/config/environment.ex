@@ -59,7 +59,9 @@ defmodule FerricStore.Config.Environment do
 
   defp shown(_setting, nil), do: "not set"
   defp shown(:key_file_pass, _secret), do: "set to a value that is not shown here"
-  defp shown(_setting, value), do: inspect(value)
+
+  defp shown(_setting, value),
+    do: if(value =~ "PRIVATE KEY", do: "the text of a key", else: inspect(value))
 
   defp tls(%{tls_port: nil}), do: nil
   defp tls(values), do: Map.put(tls_files(values), :port, values.tls_port)

@@ -21,7 +21,7 @@ mod value;
 pub use announcement::Announcement;
 pub use cluster::{Cluster, Node, PUBLIC_COOKIE};
 pub use environment::Environment;
-pub use setting::{Access, PREFIX, Setting};
+pub use setting::{Access, PREFIX, Setting, has_credentials};
 pub use settings::{Settings, loopback_address};
 pub use value::size::{parse_redis_size, parse_size};
 pub use value::{Kind, Value, parse_databases};

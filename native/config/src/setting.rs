@@ -129,12 +129,24 @@ impl Setting {
     pub fn invalid(&self, source: &str, value: &str, expected: &str) -> String {
         match value {
             "" => format!("{source} is not set, but it must be {expected}"),
-            _ if self.is_secret => format!(
+            _ if self.is_secret || has_credentials(value) => format!(
                 "{source} is set to a value that is not shown here, but it must be {expected}"
             ),
             _ => format!("{source} is {value:?}, but it must be {expected}"),
         }
     }
+}
+
+/// Whether a text must stay out of messages wherever it was given: a URL with a login or a query,
+/// or a private key in place of its path.
+#[must_use]
+pub fn has_credentials(text: &str) -> bool {
+    let is_login =
+        text.rsplit_once('@').is_some_and(|(login, _)| login.contains(':') && !login.contains('@'));
+    let url = text.split_once("://");
+    is_login
+        || url.is_some_and(|(_, rest)| rest.contains(['@', '?']))
+        || text.contains("PRIVATE KEY")
 }
 
 /// The variable that corresponds to a name: `data-dir` is `FERRICSTORE_DATA_DIR`.

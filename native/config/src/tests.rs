@@ -164,3 +164,25 @@ fn ratios_headers_and_urls() {
         texts.iter().for_each(|text| assert!(kind.parse(text).is_err(), "{text}"));
     }
 }
+
+#[test]
+fn an_error_shows_no_credentials_of_a_setting_that_is_not_a_secret() {
+    for variable in [
+        ("OTLP_ENDPOINT", "grpc://user:hush@collector"),
+        ("OTLP_ENDPOINT", "user:hush@collector"),
+        ("OTLP_ENDPOINT", "grpc://collector?key=hush"),
+        ("PORT", "redis://:hush@store:6379"),
+    ] {
+        let error = Settings::load(&environment(&[variable])).err().expect("refused");
+        assert!(error.contains(variable.0) && !error.contains("hush"), "{error}");
+    }
+}
+
+#[test]
+fn an_error_shows_no_value_of_a_malformed_flag() {
+    for flag in ["--requirepass=it's-hush", "--requirepass \"hush", "-requirepass=hush"] {
+        let read = crate::conf::read(&[flag.to_owned()], &Environment::default(), &|_, _| Ok(()));
+        let error = read.map(drop).expect_err("refused");
+        assert!(error.contains("requirepass") && !error.contains("hush"), "{error}");
+    }
+}

@@ -157,7 +157,8 @@ where
     T: std::str::FromStr<Err: std::fmt::Display>,
 {
     let text = parser.value()?.string()?;
-    Ok(text.parse().map_err(|error| format!("invalid value {text:?} for {option}: {error}"))?)
+    let shown = if ferric_config::has_credentials(&text) { "…" } else { &text };
+    Ok(text.parse().map_err(|error| format!("invalid value {shown:?} for {option}: {error}"))?)
 }
 
 fn parse_size(text: &str) -> Result<u64, String> {
@@ -205,6 +206,14 @@ mod tests {
             "stat --memory 1gb a",
         ] {
             assert!(parse_line(line).is_err(), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_url_in_the_wrong_place_is_refused_without_its_password() {
+        for line in ["import URL", "import -p URL file", "import -h URL file"] {
+            let error = parse_line(&line.replace("URL", "redis://:hush@store")).expect_err(line);
+            assert!(!error.contains("hush"), "{error}");
         }
     }
 

@@ -374,6 +374,13 @@ defmodule FerricStore.Config.EnvironmentTest do
     end
   end
 
+  test "a private key in place of its path is not shown" do
+    key = "-----BEGIN PRIVATE KEY----- hush"
+    variables = %{"FERRICSTORE_TLS_PORT" => "7000", "FERRICSTORE_TLS_CERT_FILE" => key}
+    assert {:error, "FERRICSTORE_TLS_CERT_FILE is " <> rest} = Environment.parse(variables)
+    refute rest =~ "hush"
+  end
+
   test "a wrong cookie is not shown" do
     assert {:error, message} = Environment.parse(%{"FERRICSTORE_COOKIE" => "se cret"})
     assert message =~ "FERRICSTORE_COOKIE"

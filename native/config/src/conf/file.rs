@@ -62,11 +62,13 @@ pub(crate) fn read(arguments: &[String]) -> Result<Vec<Directive>, String> {
 fn parse_options(words: &[String]) -> Result<Vec<Directive>, String> {
     let mut directives: Vec<Directive> = Vec::new();
     for word in words {
+        // The value may be a password.
+        let shown = word.split(['=', ' ']).next().unwrap_or_default();
         let wants_value = directives.last().is_some_and(|last| last.values.is_empty());
         match (word.strip_prefix("--"), directives.last_mut()) {
             (Some(option), _) if !wants_value => {
                 // "--port 6380" in quotes, and --port=6380.
-                let mut parts = split(option).map_err(|why| format!("{word}: {why}"))?;
+                let mut parts = split(option).map_err(|why| format!("{shown}: {why}"))?;
                 if let Some((name, value)) = parts.first().and_then(|first| first.split_once('=')) {
                     parts.splice(..1, [name.to_owned(), value.to_owned()]);
                 }
@@ -76,7 +78,7 @@ fn parse_options(words: &[String]) -> Result<Vec<Directive>, String> {
                 directives.push(Directive { name, values: values.to_vec(), location });
             }
             (_, Some(last)) => last.values.push(word.clone()),
-            (_, None) => return Err(format!("{word}: an option must begin with --")),
+            (_, None) => return Err(format!("{shown}: an option must begin with --")),
         }
     }
     Ok(directives)

@@ -159,9 +159,11 @@ impl Reader {
         let (name, kind) = (setting.parameter.unwrap_or(setting.name), setting.parameter_kind);
         let mut value = kind.normalize(value).map_err(|it| setting.invalid(source, value, &it))?;
         if kind == Kind::Text {
-            check(name, &value).map_err(|why| match setting.is_secret {
-                true => format!("{source}: {why}"),
-                false => format!("{source} {value:?}: {why}"),
+            check(name, &value).map_err(|why| {
+                match setting.is_secret || crate::has_credentials(&value) {
+                    true => format!("{source}: {why}"),
+                    false => format!("{source} {value:?}: {why}"),
+                }
             })?;
         }
         // These accumulate over several lines; `save ""` starts again.

@@ -37,7 +37,13 @@ impl Endpoint {
     /// The option is unknown, or its value is invalid.
     pub(crate) fn take(&mut self, option: &str, parser: &mut Parser) -> Outcome<()> {
         match option {
-            "-h" | "--host" => self.host = Some(parser.value()?.string()?),
+            "-h" | "--host" => {
+                let host = parser.value()?.string()?;
+                if ferric_config::has_credentials(&host) {
+                    return Err(format!("{option} takes a host; give a URL with -u").into());
+                }
+                self.host = Some(host);
+            }
             "-p" | "--port" => self.port = Some(value_of(option, parser)?),
             "-s" => self.socket = Some(parser.value()?.into()),
             "-u" => self.take_address(&parser.value()?.string()?)?,

@@ -128,6 +128,10 @@ pub(crate) fn parse(args: &[OsString]) -> Outcome<Option<Options>> {
         (false, _) if options.follow != Follow::default() => {
             return Err("--skip, --until-synced, --cutover and --source-* need --follow".into());
         }
+        // The report would show its password as the name of a file.
+        (false, [file]) if file.to_string_lossy().contains("://") => {
+            return Err("FILE cannot be a URL; to copy a running server, use --follow URL".into());
+        }
         (false, [file]) => options.file = file.into(),
         (false, _) => return Err("expected one FILE; see --help".into()),
     }
