@@ -22,6 +22,7 @@ x-settings: &settings
   FERRICSTORE_COOKIE_FILE: /secrets/cookie
   GIVEN_PASSWORD: ${FERRICSTORE_PASSWORD:- }
   GIVEN_COOKIE: ${FERRICSTORE_COOKIE:- }
+  FERRICSTORE_PREVIOUS_COOKIE: ${FERRICSTORE_PREVIOUS_COOKIE:- }
 
 x-node: &node
   image: ferricstore:latest

@@ -8,6 +8,7 @@
 # separate machines, and how to remove a group.
 x-settings: &settings
   FERRICSTORE_COOKIE: ${FERRICSTORE_COOKIE:?choose a secret that only the nodes know}
+  FERRICSTORE_PREVIOUS_COOKIE: ${FERRICSTORE_PREVIOUS_COOKIE:- }
   FERRICSTORE_PASSWORD: ${FERRICSTORE_PASSWORD:?choose a password}
   FERRICSTORE_HTTP_PORT: "6382"
   FERRICSTORE_BIND_SCHEDULERS: "off"

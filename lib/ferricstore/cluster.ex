@@ -18,7 +18,7 @@ defmodule FerricStore.Cluster do
   require Logger
   alias FerricStore.Cluster.{ClockSkew, Groups, Membership, Move, Rebalance}
   alias FerricStore.Cluster.{Recovery, Report, Split}
-  alias FerricStore.{Advice, Native, Store}
+  alias FerricStore.{Advice, Native, Resident, Store}
 
   @typedoc "A node's role. It is `:blank` before bootstrap and `:seeking` while no leader is known."
   @type standing :: :blank | :seeking | :follower | :leader
@@ -42,12 +42,18 @@ defmodule FerricStore.Cluster do
   @doc """
   A child specification. Options: `:name` (this node's), `:nodes` (names and addresses, `host:port`, of all), `:listen`
   (one address or several), `:clients` (where this node's clients connect), `:secret`, `:data_dir`, `:election_ms`,
-  `:announced` (its addresses for Cluster and Sentinel clients),
+  `:previous_secret`, `:announced` (its addresses for Cluster and Sentinel clients),
   `:bootstrap` (whether empty nodes form a cluster), `:reminder_dir` (where it notes its group),
   `:durability` and `:shards` (its store's), `:read_index` (whether replies wait for a majority), and `:on_error`, a function
   that is called with a message if the node cannot start.
   """
-  @spec start_link(keyword()) :: GenServer.on_start()
+  @spec child_spec(keyword()) :: Supervisor.child_spec()
+  def child_spec(options),
+    do: %{id: __MODULE__, start: {__MODULE__, :start_link, [Resident.conceal(options)]}}
+
+  @doc "Starts the node. See `child_spec/1` for the options."
+  @spec start_link(keyword() | (() -> keyword())) :: GenServer.on_start()
+  def start_link(options) when is_function(options, 0), do: start_link(options.())
   def start_link(options), do: GenServer.start_link(__MODULE__, options, name: __MODULE__)
 
   @doc "Returns the node, or `nil` on a single server."
@@ -300,6 +306,7 @@ defmodule FerricStore.Cluster do
     defaults = %{segment_size: 16 * 1024 * 1024, shards: 0, read_index: false, announced: ""}
     defaults = Map.merge(defaults, %{bootstrap: true, reminder_dir: nil, durability: :quorum})
     options = defaults |> Map.merge(options) |> Map.update!(:listen, &List.wrap/1)
+    options = Map.put_new(options, :previous_secret, nil)
     {bucket, options} = Map.pop(options, :bucket, fn -> %{cloud_tier: nil, s3: []} end)
 
     started =

@@ -16,6 +16,8 @@ defmodule FerricStore.Cluster.Member do
     * `:nodes` (required) - all nodes, each as `"name@host:port"`, where they reach each other
     * `:secret` (required) - a random string that all nodes share. It authenticates their TLS
       connections, and gives full access to the data
+    * `:previous_secret` - the secret that is being replaced. To rotate it, deploy both to every
+      node, one node at a time, and then deploy again without this option
     * `:listen` - the address to listen on, `"host:port"`. Defaults to this node's in `:nodes`
     * `:clients` - where Redis clients reach this node, if it runs `FerricStore.Server`
     * `:election_ms` - the election timeout. Defaults to 1,000
@@ -43,6 +45,7 @@ defmodule FerricStore.Cluster.Member do
     name: :string,
     nodes: {:list, :string},
     secret: {:secret, :string},
+    previous_secret: {:secret, {:optional, :string}},
     listen: {:optional, {:either, [:string, {:list, :string}]}},
     clients: {:optional, :string},
     election_ms: {:optional, {:time, :millisecond, 100..60_000}},
@@ -98,7 +101,7 @@ defmodule FerricStore.Cluster.Member do
     Names.await_exits(Enum.map(leftovers, &GenServer.whereis/1))
 
     children = [
-      %{id: Cluster, start: {__MODULE__, :start_node, [node]}},
+      {Cluster, node.()},
       {Cluster.Supervisor, []},
       {Store, store.()},
       {Store.BeforeClose, {{__MODULE__, :leave, []}, @leave_timeout_ms}}
@@ -106,10 +109,6 @@ defmodule FerricStore.Cluster.Member do
 
     Supervisor.init(children, strategy: :rest_for_one)
   end
-
-  @doc false
-  @spec start_node((() -> keyword())) :: GenServer.on_start()
-  def start_node(options), do: Cluster.start_link(options.())
 
   @doc false
   @spec leave() :: boolean()

@@ -97,6 +97,7 @@ defmodule FerricStore.Config.Environment do
       clients: "#{cluster.host}:#{values.port}",
       announced: cluster.announced,
       secret: cluster.secret,
+      previous_secret: values.previous_cookie,
       data_dir: values.data_dir,
       election_ms: values.election_ms,
       auto_replace: values.cluster_auto_replace,

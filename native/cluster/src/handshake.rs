@@ -9,6 +9,9 @@
 //!
 //! So a proof is worthless on any other connection, and removing the offer in transit fails the
 //! handshake instead of turning encryption off.
+//!
+//! While the cookie is rotated, a node accepts the previous one too, and answers with the one that
+//! the dialing side has used.
 
 use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::net::TcpStream;
@@ -42,6 +45,8 @@ pub(crate) struct Handshake {
     dials: bool,
     /// Keyed by the cookie.
     mac: Hmac<Sha256>,
+    /// Keyed by the previous cookie. It replaces `mac` if that does not fit the peer's proof.
+    previous_mac: Option<Hmac<Sha256>>,
     /// Identifies this connection: both nonces and the channel binding.
     context: Vec<u8>,
 }
@@ -81,7 +86,13 @@ impl Handshake {
         let [first, second] = if dials { [&own, other] } else { [other, &own] };
         let context = [first, second, &stream.channel_binding()?].concat();
         let mac = Hmac::new_from_slice(secret).map_err(Error::other)?;
-        Ok(Handshake { stream, dials, mac, context })
+        Ok(Handshake { stream, dials, mac, previous_mac: None, context })
+    }
+
+    /// Accepts a dialing peer that knows only this secret.
+    pub(crate) fn also_accept(&mut self, previous: &[u8]) -> Result<()> {
+        self.previous_mac = Some(Hmac::new_from_slice(previous).map_err(Error::other)?);
+        Ok(())
     }
 
     fn proof(&self, by_dialer: bool, hello: &[u8]) -> Hmac<Sha256> {
@@ -109,8 +120,11 @@ impl Handshake {
         let mut hello = vec![0; len + DIGEST_BYTES];
         self.stream.read_exact(&mut hello)?;
         let proof = hello.split_off(len);
-        let proven = self.proof(!self.dials, &hello).verify_slice(&proof);
-        proven.map_err(|_| refused("the peer has a different FERRICSTORE_COOKIE"))?;
+        while self.proof(!self.dials, &hello).verify_slice(&proof).is_err() {
+            let next = self.previous_mac.take();
+            self.mac =
+                next.ok_or_else(|| refused("the peer has a different FERRICSTORE_COOKIE"))?;
+        }
         Ok(hello)
     }
 
@@ -230,6 +244,19 @@ mod tests {
         let acceptor = node(acceptor, "other", false, Plaintext::Refused);
         assert_eq!(outcome(acceptor), Err(OTHER_COOKIE.into()));
         assert!(outcome(dialer).is_err());
+    }
+
+    #[test]
+    fn a_rotating_node_answers_each_of_its_two_cookies_and_no_other() {
+        for (cookie, is_known) in [("new", true), ("old", true), ("other", false), ("", false)] {
+            let (dialer, socket) = sockets();
+            let dialer = node(dialer, cookie, true, Plaintext::Refused);
+            let mut own = Handshake::begin(socket, b"new", false, Plaintext::Refused).expect("TLS");
+            own.also_accept(b"old").expect("any length");
+            let answered = own.receive().and_then(|_| own.send(b"the acceptor"));
+            drop(own);
+            assert_eq!([answered.is_ok(), outcome(dialer).is_ok()], [is_known; 2], "{cookie}");
+        }
     }
 
     #[test]

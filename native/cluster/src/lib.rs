@@ -76,6 +76,8 @@ pub struct Settings {
     pub announced: String,
     /// The cluster's shared secret (the cookie).
     pub secret: Vec<u8>,
+    /// The secret that `secret` replaces, while some nodes may know only that one.
+    pub previous_secret: Option<Vec<u8>>,
     /// The directory that contains MEMBER and the store's directory.
     pub dir: PathBuf,
     /// Bytes of log retained for offline nodes. A node that is further behind gets a snapshot.

@@ -208,7 +208,7 @@ fn open(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<Connection> {
     })
 }
 
-fn dial(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<Connection> {
+fn connect_socket(shared: &Shared, peer: &Peer) -> Result<TcpStream> {
     // Resolved on every attempt, because a node that has moved has a new address.
     let addresses = shared.resolver.resolve(&peer.address)?;
     let mut outcome = Err(Error::from(ErrorKind::NotFound));
@@ -220,16 +220,28 @@ fn dial(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<Connection> {
     }
     let socket = outcome?;
     platform::set_unacknowledged_timeout(&socket, UNACKNOWLEDGED_TIMEOUT)?;
-    let own = shared.hello();
-    let mut handshake = Handshake::begin(socket, &shared.secret, true, shared.plaintext())?;
-    own.send(&mut handshake, purpose)?;
-    let (hello, _) = Hello::receive(&mut handshake).map_err(|error| match error.kind() {
-        // A node closes the connection without a reply if the cookie is wrong.
-        ErrorKind::UnexpectedEof => {
-            refused("it rejected the handshake; check that FERRICSTORE_COOKIE is the same on both")
+    Ok(socket)
+}
+
+/// Exchanges hello messages, and returns this node's and then the peer's. A peer that rejects the
+/// secret is dialed again with the previous one.
+fn greet(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<(Handshake, Hello, Hello)> {
+    for secret in std::iter::once(&shared.secret).chain(&shared.previous_secret) {
+        let socket = connect_socket(shared, peer)?;
+        let own = shared.hello();
+        let mut handshake = Handshake::begin(socket, secret, true, shared.plaintext())?;
+        own.send(&mut handshake, purpose)?;
+        match Hello::receive(&mut handshake) {
+            // A node closes the connection without a reply if the cookie is wrong.
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => {}
+            received => return Ok((handshake, own, received?.0)),
         }
-        _ => error,
-    })?;
+    }
+    Err(refused("it rejected the handshake; check that FERRICSTORE_COOKIE is the same on both"))
+}
+
+fn dial(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<Connection> {
+    let (handshake, own, hello) = greet(shared, peer, purpose)?;
     let outcome = if hello.name != peer.name {
         // Addresses are reassigned, and names are cached.
         Err(refused(&format!("that address belongs to {}", hello.name)))

@@ -95,6 +95,9 @@ fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
     let node = Shared::if_running(shared).ok_or(ErrorKind::NotConnected)?;
     let own = node.hello();
     let mut handshake = Handshake::begin(socket, &node.secret, false, node.plaintext())?;
+    if let Some(previous) = &node.previous_secret {
+        handshake.also_accept(previous)?;
+    }
     let (hello, purpose) = Hello::receive(&mut handshake)?;
     own.send(&mut handshake, Purpose::Control)?;
     let mut stream = handshake.finish();

@@ -44,6 +44,7 @@ pub(crate) struct Shared {
     /// The open store, for the threads that send its frames.
     pub engine: RwLock<Option<Arc<Engine>>>,
     pub secret: Vec<u8>,
+    pub previous_secret: Option<Vec<u8>>,
     pub dir: PathBuf,
     pub io: Arc<dyn Io>,
     pub snapshots: Snapshots,
@@ -71,6 +72,7 @@ impl Shared {
             host,
             engine: RwLock::new(None),
             secret: settings.secret.clone(),
+            previous_secret: settings.previous_secret.clone(),
             dir: settings.dir.clone(),
             io: Arc::clone(&settings.io),
             snapshots: Snapshots::new(&settings.io, &settings.dir),

@@ -78,16 +78,18 @@ impl Cluster {
             }
         };
         let secret = settings.get("cookie").text().unwrap_or(PUBLIC_COOKIE).to_owned();
-        if secret == PUBLIC_COOKIE && !nodes.iter().all(|node| node.loopback().is_some()) {
+        let previous = settings.get("previous-cookie").text();
+        let is_public = secret == PUBLIC_COOKIE || previous == Some(PUBLIC_COOKIE);
+        if is_public && !nodes.iter().all(|node| node.loopback().is_some()) {
             return Err(format!(
                 "{} is {PUBLIC_COOKIE:?}, the public default; nodes on different machines need a \
                  secret of their own",
-                env.source("cookie")
+                env.source(if secret == PUBLIC_COOKIE { "cookie" } else { "previous-cookie" })
             ));
         }
         nodes.sort();
         let mut addresses = settings.get("bind").addresses().to_vec();
-        if secret == PUBLIC_COOKIE {
+        if is_public {
             // Anyone who can reach the port could pose as a peer.
             addresses.retain(IpAddr::is_loopback);
             addresses.extend(own.loopback().filter(|own| !addresses.contains(own)));

@@ -225,6 +225,13 @@ impl Settings {
         let unknown = env.unknown_variables();
         let unknown = unknown.map(|name| format!("{name} is set, but there is no such setting"));
         let short_cookie = self.cluster.as_ref().and_then(|cluster| cluster.cookie_warning(env));
-        cookie.into_iter().chain(short_cookie).chain(unknown).collect()
+        let rotation = (self.cluster.is_some() && is_set("previous-cookie")).then(|| {
+            format!(
+                "{} is set, so the old cookie still gives access to all data; once every node \
+                 has the new one, unset it and restart",
+                env.source("previous-cookie")
+            )
+        });
+        cookie.into_iter().chain(short_cookie).chain(rotation).chain(unknown).collect()
     }
 }

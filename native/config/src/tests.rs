@@ -146,6 +146,21 @@ fn a_short_cookie_is_warned_about_unless_the_peer_port_is_on_loopback() {
 }
 
 #[test]
+fn a_previous_cookie_is_warned_about_and_is_public_only_on_loopback() {
+    let load = |previous, nodes| {
+        let cookies = [("COOKIE", "01234567890123456789"), ("PREVIOUS_COOKIE", previous)];
+        let others = [("NODE_NAME", "a"), ("CLUSTER_NODES", nodes), ("BIND", "0.0.0.0")];
+        Settings::load(&environment(&[&cookies[..], &others].concat()))
+    };
+    let warnings = load("crumbs", "a@one,b@two").expect("valid").warnings.concat();
+    assert!(warnings.contains("PREVIOUS_COOKIE is set") && !warnings.contains("crumbs"));
+    let error = load("ferricstore", "a@one,b@two").err().expect("refused");
+    assert!(error.starts_with("FERRICSTORE_PREVIOUS_COOKIE is"), "{error}");
+    let local = load("ferricstore", "a@127.0.0.2").expect("valid").cluster.expect("a cluster");
+    assert_eq!(local.listen, [([127, 0, 0, 2], 6381).into()]);
+}
+
+#[test]
 fn ratios_headers_and_urls() {
     for text in ["0.05", ".05", "5 %", "5e-2"] {
         assert_eq!(Kind::Ratio.parse(text), Ok(Value::Ratio(0.05)), "{text}");

@@ -85,6 +85,7 @@ struct NodeOptions {
     clients: String,
     announced: String,
     secret: String,
+    previous_secret: Option<String>,
     data_dir: String,
     reminder_dir: Option<String>,
     bootstrap: bool,
@@ -332,6 +333,11 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
         clients: options.clients,
         announced: options.announced,
         secret: options.secret.into_bytes(),
+        // An unset variable often arrives as an empty string, which everyone could guess.
+        previous_secret: options
+            .previous_secret
+            .filter(|it| !it.is_empty())
+            .map(String::into_bytes),
         dir: data_dir.clone(),
         io: Arc::clone(&io),
         election,

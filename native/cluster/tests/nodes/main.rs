@@ -57,6 +57,7 @@ impl Member {
             clients: format!("clients of {number}"),
             announced: String::new(),
             secret: b"a cookie".to_vec(),
+            previous_secret: None,
             dir: "/node".into(),
             io: Arc::new(io.clone()),
             election: ELECTION,

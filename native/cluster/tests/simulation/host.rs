@@ -124,6 +124,7 @@ impl World {
             clients: String::new(),
             announced: String::new(),
             secret: Vec::new(),
+            previous_secret: None,
             dir: DIR.into(),
             retained_bytes: self.scenario.retained_bytes,
             lists_other_clusters: false,

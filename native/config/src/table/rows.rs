@@ -361,6 +361,12 @@ const CLUSTER: &[Setting] = &[
              to a random value. With one it defaults to `ferricstore`, which is public.",
         )
         .secret(),
+    setting("previous-cookie", Cookie, "")
+        .doc(
+            "The cookie that is being replaced. The node accepts it too, and uses it with peers \
+             that do not have the new one yet.",
+        )
+        .secret(),
     setting("cluster-nodes", Nodes, "").doc("The nodes of the cluster."),
     setting("cluster-port", PORT, "6381").doc(
         "Port for peer traffic. It is opened on every address of `bind`, or only on loopback \
