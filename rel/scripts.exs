@@ -7,9 +7,11 @@ defmodule FerricStore.ReleaseScripts do
 
   @tool "ferricstore-tool"
 
+  # Every user could see an argument. The tool puts the cookie into a file.
   @cookie ~S(--cookie "$RELEASE_COOKIE")
-  # Only a command for a server on another machine has one to give.
-  @given_cookie ~S(${RELEASE_GIVEN_COOKIE:+--cookie "$RELEASE_GIVEN_COOKIE"})
+
+  # Only the log of a daemon needs the umask that env.sh sets for it.
+  @restore_umask ~S([ -z "$RELEASE_UMASK" ] || umask "$RELEASE_UMASK") <> "\n  "
 
   @run ~S(exec "$BINDIR/erlexec")
   @run_prefixed ~S(exec $RELEASE_ERL_PREFIX "$BINDIR/erlexec")
@@ -35,7 +37,7 @@ defmodule FerricStore.ReleaseScripts do
     add_dashboard(Path.join([release.path, "lib", "ferricstore-#{version}", "priv", "dashboard"]))
 
     change(Path.join(bin, "#{release.name}"), [
-      {@cookie, @given_cookie},
+      {@cookie, ""},
       {@first_line, @stoppable},
       {@run_start, @untrap <> @run_start}
     ])
@@ -46,7 +48,7 @@ defmodule FerricStore.ReleaseScripts do
     ])
 
     erl = Path.join([release.path, "erts-#{release.erts_version}", "bin", "erl"])
-    change(erl, [{@first_line, @stoppable}, {@run, @untrap <> @run_prefixed}])
+    change(erl, [{@first_line, @stoppable}, {@run, @restore_umask <> @untrap <> @run_prefixed}])
     release
   end
 

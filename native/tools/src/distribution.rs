@@ -168,18 +168,27 @@ pub(crate) fn call(env: &Environment, server: Option<&Server>, request: &[&str])
     let mut script = start::prepared_script()?;
     script.args(arguments).envs(variables(&identity, env));
     let is_disabled = env.value(table::get("distribution"))? == ferric_config::Value::Word("off");
-    match (server.and_then(cookie_home), given_cookie(&identity, env)) {
-        (Some(home), _) => {
-            let iex_home = Some(env.raw("IEX_HOME")).filter(|it| !it.is_empty());
-            script.env("HOME", home).env("IEX_HOME", iex_home.unwrap_or(env.raw("HOME")))
+    let given = given_cookie(&identity, env);
+    // A node can run code in every node that is connected to it.
+    let owner = server.map(Server::other_owner).transpose()?.flatten();
+    if let Some(owner) = &owner {
+        owner.assume().map_err(|why| format!("cannot control {node} from here ({why}): {here}"))?;
+    }
+    let home = match (server.and_then(cookie_home), given) {
+        (Some(home), _) => home.into(),
+        (None, Some(cookie)) if !is_disabled => {
+            let name = format!(".ferricstore-caller-{node}-{}", own_user());
+            let homes = [std::env::temp_dir().join(&name), Path::new("/dev/shm").join(&name)];
+            homes
+                .into_iter()
+                .find(|home| write_cookie(home, Some(&cookie)).is_ok())
+                .ok_or("cannot store the cookie; set TMPDIR to a writable directory")?
         }
-        (None, Some(cookie)) if !is_disabled => script.env("RELEASE_GIVEN_COOKIE", cookie),
         (None, _) if server.is_none() => return Err(crate::instance::missing(&identity).into()),
         (None, _) => return Err(format!("cannot control {node} from here: {here}").into()),
     };
-    // A node can run code in every node that is connected to it.
-    let owner = server.map(Server::other_owner).transpose()?.flatten();
-    owner.iter().for_each(|owner| owner.apply_to(&mut script));
+    let iex_home = Some(env.raw("IEX_HOME")).filter(|it| !it.is_empty());
+    script.env("HOME", home).env("IEX_HOME", iex_home.unwrap_or(env.raw("HOME")));
     if owner.is_some() || !process::can_use_working_directory() {
         script.current_dir("/");
     }

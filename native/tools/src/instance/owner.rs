@@ -3,8 +3,6 @@
 //! rights of that process's user, never with root's.
 
 use std::io;
-use std::os::unix::process::CommandExt;
-use std::process::Command;
 
 use crate::platform::{kernel, own_user};
 
@@ -36,11 +34,6 @@ impl Owner {
             check(libc::setgid(self.group))?;
             check(libc::setuid(self.user))
         }
-    }
-
-    /// Makes a program run as the owner.
-    pub(crate) fn apply_to(&self, command: &mut Command) {
-        command.uid(self.user).gid(self.group);
     }
 }
 
