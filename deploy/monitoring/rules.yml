@@ -417,3 +417,21 @@ groups:
           description: >-
             A failover would shift all TTLs by that much. If every follower reports it, the leader's
             clock is the wrong one. Check the time service on the hosts.
+
+      - alert: FerricStoreCertificateExpiring
+        expr: ferricstore_tls_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: A TLS certificate expires within 30 days, or has expired.
+          description: >-
+            The server log names the file. Renew the certificate and overwrite its files, which the
+            server then reloads.
+
+      - alert: FerricStoreCertificateExpired
+        expr: ferricstore_tls_certificate_expiry_timestamp_seconds{kind="server"} < time()
+        labels: { severity: critical }
+        annotations:
+          summary: The server's TLS certificate has expired, so clients cannot connect.
+          description: >-
+            Renew the certificate and overwrite its files. If you have, the server log says why it
+            cannot use them.

@@ -206,3 +206,20 @@ tests:
         exp_samples:
           - { labels: '{alertname="FerricStoreClockStepped", instance="new"}', value: 1 }
           - { labels: '{alertname="FerricStoreClockSkew", instance="behind"}', value: 1 }
+
+  - name: a certificate is reported from 30 days before it expires
+    interval: 1m
+    input_series:
+      - series: 'ferricstore_tls_certificate_expiry_timestamp_seconds{instance="valid", kind="server"}'
+        values: 2678400x30
+      - series: 'ferricstore_tls_certificate_expiry_timestamp_seconds{instance="soon", kind="server"}'
+        values: 2505600x30
+      - series: 'ferricstore_tls_certificate_expiry_timestamp_seconds{instance="past", kind="server"}'
+        values: 60x30
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="FerricStoreCertificateExpiring", instance="soon"}', value: 1 }
+          - { labels: '{alertname="FerricStoreCertificateExpiring", instance="past"}', value: 1 }
+          - { labels: '{alertname="FerricStoreCertificateExpired", instance="past"}', value: 1 }

@@ -3,8 +3,9 @@ defmodule FerricStore.Application do
   The OTP application.
 
   In a release, where `FerricStore.Config.Provider` sets `serve: true`, it runs one store with its
-  health port and listeners. Otherwise it only forwards the native log, and an application that
-  embeds FerricStore starts stores under its own supervisor (see `FerricStore`).
+  health port and listeners. Otherwise it only forwards the native log and watches certificates,
+  and an application that embeds FerricStore starts stores under its own supervisor (see
+  `FerricStore`).
 
   Children stop in reverse order, which makes shutdown graceful: the listeners finish the commands
   that they have received, the health port closes, and the store syncs its log.
@@ -12,7 +13,9 @@ defmodule FerricStore.Application do
 
   use Application
   require Logger
+  alias FerricStore.Config.Provider
   alias FerricStore.Native
+  alias FerricStore.Server.Tls
 
   @impl Application
   def start(_type, _arguments) do
@@ -27,7 +30,7 @@ defmodule FerricStore.Application do
     :ok = FerricStore.Embedded.Sandbox.prepare()
     serves? = Application.get_env(:ferricstore, :serve, false)
     if serves?, do: preload()
-    children = [FerricStore.NativeLog | if(serves?, do: serving(), else: [])]
+    children = [FerricStore.NativeLog, Tls.Expiry | if(serves?, do: serving(), else: [])]
 
     # If one of them dies, those that were started after it hold its sessions and have to go with it. Until its cluster
     # is finalized, the store of a node ends whenever the leader changes.
@@ -49,13 +52,13 @@ defmodule FerricStore.Application do
     serves?
   end
 
-  defp clustered?, do: Application.get_env(:ferricstore, :cluster) != nil
+  defp clustered?, do: Provider.options(:cluster) != nil
 
   defp preload do
     # Interactive mode would also look for modules in the working directory.
     :code.del_path(~c".")
-    rest = Application.get_env(:ferricstore, :rest, [])
-    tracing = Application.get_env(:ferricstore, :tracing)
+    rest = Provider.options(:rest) || []
+    tracing = Provider.options(:tracing)
     features = [server: true, http_api: rest[:port], https: rest[:tls], tracing: tracing]
 
     for {feature, configured} <- features, configured do
@@ -67,7 +70,7 @@ defmodule FerricStore.Application do
     for warning <- Application.get_env(:ferricstore, :warnings, []), do: Logger.warning(warning)
     for notice <- Application.get_env(:ferricstore, :notices, []), do: Logger.notice(notice)
 
-    cluster = Application.get_env(:ferricstore, :cluster)
+    cluster = Provider.options(:cluster)
 
     store = [
       name: FerricStore,
@@ -80,8 +83,8 @@ defmodule FerricStore.Application do
     http = Application.fetch_env!(:ferricstore, :http)
     http_options = [store: FerricStore, on_error: &abort/1, listening?: &listening?/0] ++ http
 
-    rest = Application.get_env(:ferricstore, :rest, [])
-    tracing = Application.get_env(:ferricstore, :tracing)
+    rest = Provider.options(:rest) || []
+    tracing = Provider.options(:tracing)
 
     https = if rest[:tls], do: FerricStore.REST
     server = [store: FerricStore, on_listening: &announce/1, on_error: &abort/1, https: https]
@@ -105,21 +108,21 @@ defmodule FerricStore.Application do
            [on_error: &abort_store/1] ++ Keyword.delete(cluster, :auto_replace) ++ cloud_tier()}
       ),
       if(cluster, do: {FerricStore.Cluster.Supervisor, Keyword.take(cluster, [:auto_replace])}),
-      {FerricStore.Store, store ++ Application.fetch_env!(:ferricstore, :store)},
+      {FerricStore.Store, store ++ Provider.options(:store)},
       # Without a port there is none.
       if(http[:port], do: {FerricStore.HTTP, http_options}),
       if(rest[:port] || rest[:tls], do: {FerricStore.REST, rest_options}),
-      {FerricStore.Server, server ++ Application.fetch_env!(:ferricstore, :server)}
+      {FerricStore.Server, server ++ Provider.options(:server)}
     ]
     |> Enum.reject(&is_nil/1)
   end
 
   defp cloud_tier,
-    do: FerricStore.Store.CloudTier.cluster_options(Application.fetch_env!(:ferricstore, :store))
+    do: FerricStore.Store.CloudTier.cluster_options(Provider.options(:store))
 
   # The start script names the socket.
   defp control do
-    with options when options != nil <- Application.get_env(:ferricstore, :control) do
+    with options when options != nil <- Provider.options(:control) do
       health = fn -> FerricStore.HTTP.HealthHandler.check(:ready, FerricStore, &listening?/0) end
       own = [health: health, after: FerricStore.Supervisor, on_error: &abort/1]
       {FerricStore.Control, own ++ options}
@@ -141,10 +144,26 @@ defmodule FerricStore.Application do
   @spec node_name() :: String.t()
   def node_name, do: Application.get_env(:ferricstore, :node_name) || Atom.to_string(node())
 
+  # For `doctor`, which runs this without a server. The provider has checked the files.
+  @doc false
+  @spec print_certificate_metrics() :: :ok
+  def print_certificate_metrics do
+    server = Provider.options(:server)
+    discovery = Enum.map(server[:discovery], &elem(&1, 2))
+
+    # All ports have the same files.
+    if settings = Enum.find([server[:tls], Provider.options(:rest)[:tls] | discovery], & &1) do
+      {:ok, credentials} = Tls.read(settings)
+      IO.write(FerricStore.HTTP.Metrics.certificates(Tls.Expiry.of(credentials, settings)))
+    else
+      :ok
+    end
+  end
+
   # For the relay of a cluster that is not finalized, and forwards no commands yet.
   # Nodes tell each other only their port for Redis clients. Where that is the same, they are on different hosts and set up alike.
   defp http_of_leader(http_port) do
-    own = to_string(Application.fetch_env!(:ferricstore, :server)[:port])
+    own = to_string(Provider.options(:server)[:port])
 
     with %{finalized: false, standing: :follower, leader_address: address} when address != nil <-
            FerricStore.Cluster.status(),
@@ -186,7 +205,7 @@ defmodule FerricStore.Application do
   defp abort(message), do: end_with("FerricStore cannot start: #{message}")
 
   defp abort_store(message) do
-    directory = Application.fetch_env!(:ferricstore, :store)[:data_dir]
+    directory = Provider.options(:store)[:data_dir]
     abort(FerricStore.Store.DataDirectory.with_remedy(message, directory))
   end
 

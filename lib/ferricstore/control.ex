@@ -39,6 +39,7 @@ defmodule FerricStore.Control do
   def init(options) do
     defaults = %{cluster: &FerricStore.Cluster.Commands.run/2, after: nil, on_error: nil}
     options = Enum.into(options.(), defaults)
+    concealed = FerricStore.Resident.conceal(options)
 
     case listen(options.name) do
       {:ok, listener} ->
@@ -47,7 +48,7 @@ defmodule FerricStore.Control do
         spawn_link(fn ->
           # A supervisor answers once it has started all of its children.
           if options.after, do: Supervisor.count_children(options.after)
-          accept(listener, sessions, options)
+          accept(listener, sessions, concealed)
         end)
 
         {:ok, listener}
@@ -85,7 +86,7 @@ defmodule FerricStore.Control do
   end
 
   defp hand_over(socket, sessions, options) do
-    serve = fn -> receive do: (:owner -> Session.serve(socket, options)) end
+    serve = fn -> receive do: (:owner -> Session.serve(socket, options.())) end
 
     case Task.Supervisor.start_child(sessions, serve, shutdown: :brutal_kill) do
       {:ok, session} ->

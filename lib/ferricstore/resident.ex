@@ -20,8 +20,8 @@ defmodule FerricStore.Resident do
   @callback handle_message(message :: term(), state :: term()) :: :continue | :stop
 
   @doc """
-  Wraps a term in a function that stays valid. Supervisors log the arguments of their children,
-  which may include a password.
+  Wraps a term in a function that stays valid. Logs and crash dumps show the arguments and states of
+  processes, but not what a function has captured.
   """
   @spec conceal(term) :: (() -> term) when term: term()
   def conceal(term), do: @module.conceal(term)

@@ -142,6 +142,6 @@ defmodule FerricStore.REST do
 
     with {:ok, credentials} <- Credentials.load(settings),
          {:ok, listeners} <- Listener.child_specs({options.name, :tls}, places, protocol, most),
-         do: {:ok, [Credentials.child_spec({name, credentials}) | listeners]}
+         do: {:ok, [Credentials.child_spec({name, options.store, credentials}) | listeners]}
   end
 end

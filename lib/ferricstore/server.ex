@@ -167,7 +167,9 @@ defmodule FerricStore.Server do
     Process.send_after(self(), :renew, @renewal_interval)
     discovered = DiscoveryPorts.reload(state.discovered)
     secured = state.secured && Tls.Ports.reload(state.secured)
-    {:noreply, %{state | secured: secured, discovered: discovered}}
+    state = %{state | secured: secured, discovered: discovered}
+    report_expiries(state)
+    {:noreply, state}
   end
 
   def handle_info(:sentinel, state) do
@@ -193,6 +195,7 @@ defmodule FerricStore.Server do
         {:error, message} -> {message, state}
       end
 
+    report_expiries(state)
     Native.configured(state.handle, number, wrong)
     {:noreply, state}
   end
@@ -223,9 +226,14 @@ defmodule FerricStore.Server do
   defp close(state, timeout) do
     Acceptor.forget(state.listeners)
     if state.network, do: Native.network_stop(state.network, timeout)
-    all = [state.secured | Keyword.values(state.discovered)]
-    for %Tls.Ports{} = ports <- all, do: Tls.Ports.retire(ports)
+    Enum.each(tls_ports(state), &Tls.Ports.retire/1)
   end
+
+  defp tls_ports(state),
+    do: for(%Tls.Ports{} = ports <- [state.secured | Keyword.values(state.discovered)], do: ports)
+
+  defp report_expiries(state),
+    do: Tls.Expiry.report(state.store, Enum.flat_map(tls_ports(state), & &1.expiries))
 
   # A store may take minutes to recover, and a mistake should not show only then. A caller with
   # `:on_error` is told of it at any time.
@@ -326,6 +334,7 @@ defmodule FerricStore.Server do
   defp listen_everywhere(state) do
     with {:ok, listeners} <- listen(state),
          {:ok, state} <- complete(%{state | listeners: listeners}) do
+      report_expiries(state)
       Native.listens(state.handle)
       Store.announce_start(state.store)
       if state.on_listening, do: state.on_listening.(places(state))

@@ -37,6 +37,7 @@ defmodule FerricStore.Docs.MetricsTest do
           Metrics.render(%{Store.stats(store) | cloud_tier: %{state: "ok", numbers: []}}),
           Metrics.hot_cache(HotCache.figures(store)),
           Metrics.cluster(@leader),
+          Metrics.certificates([%{kind: :server, file: "server.pem", at: 0}]),
           Metrics.health(%{tolerated_failures: 1, faults: []})
         ])
       )

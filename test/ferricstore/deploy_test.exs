@@ -38,6 +38,7 @@ defmodule FerricStore.DeployTest do
         to_string([
           Metrics.render(FerricStore.Store.stats(store)),
           Metrics.cluster(cluster),
+          Metrics.certificates([%{kind: :server, file: "server.pem", at: 0}]),
           Metrics.health(%{tolerated_failures: 1, faults: []})
         ])
       )

@@ -5,22 +5,19 @@ defmodule FerricStore.Test.Certificates do
   Writes `ca.pem`, `server.pem`, `server.key`, `client.pem` and `client.key` to `directory`.
 
   Returns the paths as settings of `FerricStore.Server.Tls`, and the options with which `:ssl` connects as the client.
-  `validity`, two dates, is that of the client's certificate.
+  `validity`, two dates, is that of the client's certificate, and `server_validity` the server's.
   """
   @spec write(Path.t(), keyword()) :: {map(), [:ssl.tls_client_option()]}
   def write(directory, options \\ []) do
-    key = {:namedCurve, :secp256r1}
-
-    peer = [key: key, digest: :sha256] ++ Keyword.take(options, [:validity])
+    # With OTP's default of a week, every server would warn of the expiry.
+    lasting = {{2020, 1, 1}, {Date.utc_today().year + 2, 1, 1}}
+    valid = &[key: {:namedCurve, :secp256r1}, digest: :sha256, validity: &1]
+    chain = &%{root: valid.(lasting), intermediates: [], peer: valid.(options[&1] || lasting)}
 
     %{server_config: server, client_config: client} =
       :public_key.pkix_test_data(%{
-        server_chain: %{
-          root: [key: key, digest: :sha256],
-          intermediates: [],
-          peer: [key: key, digest: :sha256]
-        },
-        client_chain: %{root: [key: key, digest: :sha256], intermediates: [], peer: peer}
+        server_chain: chain.(:server_validity),
+        client_chain: chain.(:validity)
       })
 
     file = &Path.join(directory, &1)

@@ -263,7 +263,7 @@ defmodule FerricStore.Cluster.Groups do
 
   # Those that are not replicated, and that all groups must share.
   def answer(:settings) do
-    store = Application.get_env(:ferricstore, :store) || []
+    store = FerricStore.Config.Provider.options(:store) || []
     disabled = Enum.sort(store[:disabled_commands] || [])
 
     {_name, archive} =

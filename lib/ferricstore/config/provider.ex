@@ -8,6 +8,16 @@ defmodule FerricStore.Config.Provider do
 
   @behaviour Config.Provider
 
+  # A crash dump shows the configuration with which the applications were started.
+  @secrets [
+    store: [:password, :parameters, :s3],
+    server: [:tls, :discovery],
+    rest: [:tls],
+    cluster: [:secret, :previous_secret],
+    tracing: [:endpoint, :headers],
+    control: [:token]
+  ]
+
   @impl Config.Provider
   @spec init(term()) :: nil
   def init(_argument), do: nil
@@ -32,12 +42,31 @@ defmodule FerricStore.Config.Provider do
         reminder = [reminder_dir: environment["RELEASE_TMP"]]
         settings = Keyword.update!(settings, :cluster, &(&1 && &1 ++ reminder))
         logger = if level = settings[:log_level], do: [logger: [level: level]], else: []
-        [ferricstore: Keyword.merge(control(environment), [{:serve, true} | settings])] ++ logger
+        settings = Keyword.merge(control(environment), [{:serve, true} | settings])
+        [ferricstore: Enum.map(settings, &conceal/1)] ++ logger
 
       {:error, message} ->
         # Nothing has started yet: an exception would only bury the message under a stack trace.
         IO.puts(:stderr, "FerricStore cannot start: #{message}")
         System.halt(1)
+    end
+  end
+
+  @doc "Returns the options under a key of the application's environment, with their secrets."
+  @spec options(atom()) :: keyword() | nil
+  def options(key) do
+    with options when options != nil <- Application.get_env(:ferricstore, key) do
+      {secrets, others} = Keyword.pop(options, :secrets, fn -> [] end)
+      Keyword.merge(secrets.(), others)
+    end
+  end
+
+  defp conceal({key, options}) do
+    if names = options && @secrets[key] do
+      {secrets, others} = Keyword.split(options, names)
+      {key, [{:secrets, FerricStore.Resident.conceal(secrets)} | others]}
+    else
+      {key, options}
     end
   end
 

@@ -174,6 +174,22 @@ defmodule FerricStore.HTTP.Metrics do
     ]
   end
 
+  @doc "The expiry of the TLS certificates. Empty without TLS."
+  @spec certificates([FerricStore.Server.Tls.Expiry.t()]) :: iodata()
+  def certificates([]), do: []
+
+  def certificates(expiries) do
+    metric(
+      "tls_certificate_expiry_timestamp_seconds",
+      :gauge,
+      "Unix time at which the first certificate in use expires, by kind: server or authority.",
+      for(
+        {kind, times} <- Enum.group_by(expiries, & &1.kind, & &1.at),
+        do: {"", labels(kind: kind), Enum.min(times)}
+      )
+    )
+  end
+
   @doc "Metrics of a store's archive, from the `:archive` of its statistics. Empty without one."
   @spec archive(map() | nil) :: iodata()
   def archive(nil), do: []

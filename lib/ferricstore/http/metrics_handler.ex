@@ -3,6 +3,7 @@ defmodule FerricStore.HTTP.MetricsHandler do
 
   alias FerricStore.Cluster.{Monitor, Report}
   alias FerricStore.HTTP.{Metrics, Reply}
+  alias FerricStore.Server.Tls.Expiry
   alias FerricStore.{HotCache, Store}
 
   # Version of the text format, as its specification wants it announced.
@@ -22,7 +23,7 @@ defmodule FerricStore.HTTP.MetricsHandler do
       figures ->
         cache = Metrics.hot_cache(HotCache.figures(store))
         cluster = [Metrics.cluster(Report.local()), Metrics.health(Monitor.group())]
-        [Metrics.render(figures), cache, cluster]
+        [Metrics.render(figures), cache, cluster, Metrics.certificates(Expiry.in_use(store))]
     end
   end
 end

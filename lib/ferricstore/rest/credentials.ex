@@ -6,13 +6,13 @@ defmodule FerricStore.REST.Credentials do
 
   use GenServer
   require Logger
+  alias FerricStore.{Resident, Store}
   alias FerricStore.Server.Tls
 
   @reload_interval_ms 1_000
 
-  # It holds a private key, and perhaps a passphrase.
-  @derive {Inspect, only: []}
-  defstruct [:settings, :stamp, :options]
+  # The settings and the options are concealed: they hold a private key, and perhaps a passphrase.
+  defstruct [:settings, :stamp, :options, :expiries]
 
   @opaque t :: %__MODULE__{}
 
@@ -25,9 +25,15 @@ defmodule FerricStore.REST.Credentials do
   def load(settings) do
     stamp = Tls.stamp(settings)
 
-    case Tls.load(settings) do
-      {:ok, options} ->
-        {:ok, %__MODULE__{settings: settings, stamp: stamp, options: limit_resumption(options)}}
+    case Tls.read(settings) do
+      {:ok, read} ->
+        {:ok,
+         %__MODULE__{
+           settings: Resident.conceal(settings),
+           stamp: stamp,
+           options: read |> Tls.ssl_options() |> limit_resumption() |> Resident.conceal(),
+           expiries: Tls.Expiry.of(read, settings)
+         }}
 
       {:error, refusal} ->
         {:error, Tls.describe(refusal)}
@@ -42,22 +48,21 @@ defmodule FerricStore.REST.Credentials do
   end
 
   @doc "A child specification."
-  @spec child_spec({atom(), t()}) :: Supervisor.child_spec()
-  def child_spec({name, credentials}) do
-    # In a function, because supervisors log the arguments of their children.
-    arguments = [__MODULE__, fn -> credentials end, [name: name]]
+  @spec child_spec({atom(), Store.name(), t()}) :: Supervisor.child_spec()
+  def child_spec({name, store, credentials}) do
+    arguments = [__MODULE__, {store, credentials}, [name: name]]
     %{id: __MODULE__, start: {GenServer, :start_link, arguments}}
   end
 
   @doc "The options for the next handshake."
   @spec options(atom()) :: [:ssl.tls_server_option()]
-  def options(name), do: GenServer.call(name, :get, :infinity).options
+  def options(name), do: GenServer.call(name, :get, :infinity).options.()
 
   @doc "Checks the parameters of a `CONFIG SET`, and returns a function that applies them."
   @spec prepare(atom(), [{String.t(), String.t()}]) :: {:ok, (() -> :ok)} | {:error, String.t()}
   def prepare(name, changes) do
     with [_ | _] = changes <- Enum.reject(changes, &match?({"tls-port", _port}, &1)),
-         {:ok, settings} <- Tls.change(GenServer.call(name, :get).settings, changes),
+         {:ok, settings} <- Tls.change(GenServer.call(name, :get).settings.(), changes),
          {:ok, credentials} <- load(settings) do
       {:ok, fn -> GenServer.call(name, {:put, credentials}) end}
     else
@@ -67,30 +72,38 @@ defmodule FerricStore.REST.Credentials do
   end
 
   @impl GenServer
-  def init(credentials) do
+  def init({store, credentials}) do
     :timer.send_interval(@reload_interval_ms, :reload)
-    {:ok, credentials.()}
+    {:ok, adopt(store, credentials)}
   end
 
   @impl GenServer
-  def handle_call(:get, _from, credentials), do: {:reply, credentials, credentials}
-  def handle_call({:put, credentials}, _from, _previous), do: {:reply, :ok, credentials}
+  def handle_call(:get, _from, {_store, credentials} = state), do: {:reply, credentials, state}
+  def handle_call({:put, new}, _from, {store, _previous}), do: {:reply, :ok, adopt(store, new)}
 
   @impl GenServer
-  def handle_info(:reload, %{settings: settings} = credentials) do
+  def handle_info(:reload, {store, current}), do: {:noreply, adopt(store, reload(current))}
+
+  defp adopt(store, credentials) do
+    Tls.Expiry.report(store, credentials.expiries)
+    {store, credentials}
+  end
+
+  defp reload(credentials) do
+    settings = credentials.settings.()
     stamp = Tls.stamp(settings)
 
     case stamp != credentials.stamp and load(settings) do
       false ->
-        {:noreply, credentials}
+        credentials
 
       {:ok, reloaded} ->
         Logger.notice("reloaded the HTTPS certificate from #{settings.cert_file}")
-        {:noreply, reloaded}
+        reloaded
 
       {:error, message} ->
         Logger.warning("the TLS files have changed, but HTTPS cannot use them yet: #{message}")
-        {:noreply, %{credentials | stamp: stamp}}
+        %{credentials | stamp: stamp}
     end
   end
 end

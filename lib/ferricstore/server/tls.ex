@@ -83,11 +83,14 @@ defmodule FerricStore.Server.Tls do
 
   @doc "Reads the files, and returns them as options of `:ssl`, which serves HTTPS."
   @spec load(settings()) :: {:ok, [:ssl.tls_server_option()]} | {:error, refusal()}
-  def load(settings) do
-    with {:ok, credentials} <- read(settings) do
-      identity = [cert: credentials.chain, key: encode_key(credentials.key)]
-      {:ok, identity ++ authentication(credentials) ++ protocols(credentials.protocols)}
-    end
+  def load(settings),
+    do: with({:ok, credentials} <- read(settings), do: {:ok, ssl_options(credentials)})
+
+  @doc "What `read/1` has returned, as options of `:ssl`."
+  @spec ssl_options(credentials()) :: [:ssl.tls_server_option()]
+  def ssl_options(credentials) do
+    identity = [cert: credentials.chain, key: encode_key(credentials.key)]
+    identity ++ authentication(credentials) ++ protocols(credentials.protocols)
   end
 
   # What CONFIG SET may change: the name there, and the setting.

@@ -25,6 +25,10 @@ defmodule FerricStore.Server.Tls.Authorities do
   @spec new([der()]) :: t()
   def new(certificates), do: certificates |> Enum.uniq() |> Enum.group_by(&name(&1, :subject))
 
+  @doc "Groups the certificates that have the same subject."
+  @spec by_subject([der()]) :: [[der()]]
+  def by_subject(certificates), do: certificates |> new() |> Map.values()
+
   @doc "The subjects in DER, by which a client chooses its certificate."
   @spec subjects(t()) :: [binary()]
   def subjects(authorities) do

@@ -5,22 +5,22 @@ defmodule FerricStore.Server.Tls.Ports do
   """
 
   require Logger
-  alias FerricStore.{Native, Preload}
+  alias FerricStore.{Native, Preload, Resident}
   alias FerricStore.Server.{Acceptor, Address, ListeningSocket, Tls}
-  alias FerricStore.Server.Tls.Certifier
+  alias FerricStore.Server.Tls.{Certifier, Expiry}
 
-  # The settings may hold a passphrase.
-  @derive {Inspect, only: [:open]}
+  # The settings are concealed, because they may hold a passphrase.
   @enforce_keys [:network, :bind, :buffers]
-  defstruct @enforce_keys ++ [settings: nil, stamp: nil, certifier: nil, open: []]
+  defstruct @enforce_keys ++ [settings: nil, stamp: nil, certifier: nil, expiries: [], open: []]
 
   @type t :: %__MODULE__{
           network: Native.network(),
           bind: [:inet.ip_address()],
           buffers: ListeningSocket.buffers(),
-          settings: Tls.settings() | nil,
+          settings: (() -> Tls.settings()) | nil,
           stamp: term(),
           certifier: pid() | nil,
+          expiries: [Expiry.t()],
           open: [{Address.t(), Native.tls_port()}]
         }
 
@@ -40,14 +40,15 @@ defmodule FerricStore.Server.Tls.Ports do
       case listen(ports, settings.port, native) do
         {:ok, [{{_address, number}, _port} | _others] = open} ->
           if ports.certifier, do: Certifier.retire(ports.certifier)
-          settings = %{settings | port: number}
+          ports = %{ports | expiries: Expiry.of(credentials, settings)}
+          settings = Resident.conceal(%{settings | port: number})
 
           {:ok,
            %{ports | settings: settings, stamp: stamp, certifier: native.certifier, open: open}}
 
         {:ok, []} ->
           Certifier.retire(native.certifier)
-          {:ok, %{ports | settings: settings}}
+          {:ok, %{ports | settings: Resident.conceal(settings)}}
 
         {:error, _message} = error ->
           Certifier.retire(native.certifier)
@@ -59,11 +60,13 @@ defmodule FerricStore.Server.Tls.Ports do
   @doc "Applies the parameters of a `CONFIG SET`. There port 0 means none."
   @spec change(t(), [{String.t(), String.t()}]) :: {:ok, t()} | {:error, String.t()}
   def change(ports, changes) do
-    case Tls.change(ports.settings, changes) do
+    case Tls.change(ports.settings && ports.settings.(), changes) do
       {:ok, %{port: 0} = settings} ->
         close(ports.open)
         if ports.certifier, do: Certifier.retire(ports.certifier)
-        {:ok, %{ports | settings: settings, certifier: nil, open: []}}
+
+        {:ok,
+         %{ports | settings: Resident.conceal(settings), certifier: nil, expiries: [], open: []}}
 
       {:ok, settings} ->
         open(ports, settings)
@@ -82,7 +85,8 @@ defmodule FerricStore.Server.Tls.Ports do
   @spec reload(t()) :: t()
   def reload(%{open: []} = ports), do: ports
 
-  def reload(%{settings: settings} = ports) do
+  def reload(ports) do
+    settings = ports.settings.()
     stamp = Tls.stamp(settings)
 
     case stamp != ports.stamp and open(ports, settings) do
@@ -103,7 +107,7 @@ defmodule FerricStore.Server.Tls.Ports do
     with {:error, refusal} <- Tls.read(settings), do: {:error, Tls.describe(refusal)}
   end
 
-  defp listen(%{settings: %{port: number}, open: [_ | _] = open}, number, native) do
+  defp listen(%{open: [{{_address, number}, _port} | _] = open}, number, native) do
     Enum.reduce_while(open, {:ok, open}, fn {_place, port}, result ->
       case Native.tls_configure(port, native) do
         {:ok, :ok} -> {:cont, result}
