@@ -11,7 +11,7 @@ pub(super) enum Severity {
     Good,
     /// The setup works, but could be improved.
     Advice,
-    /// Data may be lost or exposed, or the server would not start.
+    /// Data may be lost or exposed, clients cannot connect, or the server would not start.
     Problem,
 }
 

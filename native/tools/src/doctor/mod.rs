@@ -1,6 +1,7 @@
 //! `doctor`: checks the machine and the settings that a server would use here.
 
 mod archive;
+mod certificates;
 mod cloud_tier;
 mod disk;
 mod env_file;
@@ -10,6 +11,7 @@ mod libraries;
 mod machine;
 mod metrics;
 mod migration;
+mod permissions;
 mod running;
 mod saves;
 mod settings;
@@ -17,6 +19,7 @@ mod start;
 
 use std::ffi::OsString;
 use std::path::Path;
+use std::time::SystemTime;
 
 use ferric_server::platform::{Os, Platform};
 
@@ -31,8 +34,8 @@ doctor [--env-file PATH] [FILE | -] [--NAME VALUE...]...
 
 Validates the settings as `start` does, then checks what affects speed and safety: io_uring, the
 data directory's file system and sync time, swap, huge pages, file limits, processors, protected
-mode, the round trip to other nodes, the archive, the age of the HTTP library and a running
-migration. It writes and removes one small file.
+mode, file permissions, the expiry of certificates, the round trip to other nodes, the archive, the
+age of the HTTP library and a running migration. It writes and removes one small file.
 
 Run it as the server's user, and for a container inside the container. If the server is running,
 its actual settings are checked, unless your variables or arguments contradict them. Otherwise
@@ -41,8 +44,8 @@ give it the variables and arguments of the `start`.
     --env-file PATH   also read variables from this file, in systemd's syntax. In the Debian
                       package the default is /etc/ferricstore.env; an empty PATH reads none
 
-Exit status: 0 = no problem, though there may be advice; 1 = data may be lost or exposed, or the
-server would not start.
+Exit status: 0 = no problem, though there may be advice; 1 = data may be lost or exposed, the
+server's certificate has expired, or the server would not start.
 ";
 
 /// Runs the command and returns its exit status.
@@ -71,16 +74,15 @@ fn examine(mut arguments: Vec<String>, findings: &mut Vec<Finding>) -> Result<()
     let is_running = server.is_some();
     let is_own = is_complete || server.as_ref().is_some_and(|it| !it.differences(&env).is_empty());
     let env = running::choose(env, server, (is_complete, current), findings);
-    let running_env = is_running.then(|| env.clone());
     let current = current.filter(|_| !is_own);
     let is_closed = current.is_some_and(|it| it.needs_login);
-    let (settings, effective) = start::examine(env, &notes, is_closed, findings)?;
+    let (settings, effective, expiries) = start::examine(&env, &notes, is_closed, findings)?;
     let effective = current.unwrap_or(effective);
     let read = Os::read_system_file;
     let data = Path::new(settings.get("data-dir").text().unwrap_or_default());
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     findings.extend(disk::examine(data, settings.get("io").text(), &read));
-    let metrics = running_env.and_then(|env| metrics::fetch(&env, &settings)).unwrap_or_default();
+    let metrics = is_running.then(|| metrics::fetch(&env, &settings)).flatten().unwrap_or_default();
     findings.extend(metrics::disk_limit(&metrics));
     findings.extend(cloud_tier::examine(&settings, data));
     findings.extend(cloud_tier::describe(&metrics));
@@ -90,6 +92,9 @@ fn examine(mut arguments: Vec<String>, findings: &mut Vec<Finding>) -> Result<()
         effective,
         crate::start::configure_threads(&settings),
     ));
+    findings.extend(permissions::examine(&settings, &env, data));
+    let in_use = if is_own { "" } else { &metrics };
+    findings.extend(certificates::examine([in_use, &expiries], SystemTime::now()));
     findings.extend(metrics::peers(&metrics));
     findings.extend(saves::examine(&settings));
     findings.extend(groups::examine(&settings, data));

@@ -17,19 +17,21 @@ pub(super) fn refused(why: String) -> Finding {
     Finding::new("settings", why).problem("The server would not start. Correct the cause.")
 }
 
-/// The settings that a start with these variables would use. `notes` are warnings about its
-/// arguments.
+/// The settings that a start with these variables would use, and the metrics of its certificates.
+/// `notes` are warnings about its arguments.
 pub(super) fn examine(
-    env: Environment,
+    env: &Environment,
     notes: &[String],
     is_running_closed: bool,
     findings: &mut Vec<Finding>,
-) -> Result<(Settings, Effective), Finding> {
-    let settings = startup::load(&env).map_err(refused)?;
+) -> Result<(Settings, Effective, String), Finding> {
+    let settings = startup::load(env).map_err(refused)?;
     let store = store_dir(&PosixIo, Path::new(settings.get("data-dir").text().unwrap_or_default()));
     startup::check_conversion(&settings).map_err(refused)?;
     let (effective, warnings) = startup::dry_run_with_store(&settings, &store).map_err(refused)?;
-    let errors = [addresses(&settings), files(&settings), group(&settings), tls(&settings, &env)];
+    let mut expiries = String::new();
+    let tls = tls(&settings, env).map(|metrics| expiries = metrics);
+    let errors = [addresses(&settings), files(&settings), group(&settings), tls];
     if errors.iter().all(Result::is_ok) {
         findings.push(Finding::new("settings", "valid"));
     }
@@ -39,7 +41,7 @@ pub(super) fn examine(
     // The store of a running server cannot be read, and it keeps a password that a file has lost.
     let warnings = warnings.iter().filter(|_| !is_running_closed);
     findings.extend(warnings.map(|warning| Finding::new("users", warning).advise("")));
-    Ok((settings, effective))
+    Ok((settings, effective, expiries))
 }
 
 /// Tries the addresses with any free port, since a running server holds the configured ones.
@@ -100,17 +102,24 @@ fn group(settings: &Settings) -> Result<(), String> {
 }
 
 /// Elixir loads the certificates. `eval` validates the configuration without starting a server.
-fn tls(settings: &Settings, env: &Environment) -> Result<(), String> {
-    if ["tls-port", "https-port"].iter().all(|port| *settings.get(port) == Value::None) {
-        return Ok(());
+fn tls(settings: &Settings, env: &Environment) -> Result<String, String> {
+    const REPORT: &str = "FerricStore.Application.print_certificate_metrics()";
+    let users = ["tls-port", "https-port", "redis-cluster-tls", "sentinel-tls"];
+    if users.iter().all(|it| matches!(settings.get(it), Value::None | Value::Bool(false))) {
+        return Ok(String::new());
     }
     let output = std::env::current_exe().and_then(|tool| {
         let mut script = Command::new(tool.with_file_name("ferricstore"));
-        script.args(["eval", ":ok"]).env_clear().envs(env.variables()).stdin(Stdio::null()).output()
+        script
+            .args(["eval", REPORT])
+            .env_clear()
+            .envs(env.variables())
+            .stdin(Stdio::null())
+            .output()
     });
     let output = output.map_err(|error| format!("cannot check the TLS files: {error}"))?;
     if output.status.success() {
-        return Ok(());
+        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     let message = String::from_utf8_lossy(&output.stderr);
     Err(message.trim().trim_start_matches("FerricStore cannot start: ").to_owned())

@@ -235,7 +235,7 @@ fn then_exit(text: &str) -> String {
     format!("printf %s {}\nexit 0\n", quoted(text))
 }
 
-fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
