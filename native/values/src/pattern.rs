@@ -43,8 +43,13 @@ struct Matcher {
 }
 
 impl Matcher {
+    // Inlined, so that each caller gets a copy without the options that it does not use.
+    #[inline(always)]
     fn matches(&self, pattern: &[u8], text: &[u8]) -> bool {
-        let (mut p, mut t) = (0, 0);
+        // Most patterns begin with literal bytes.
+        let is_literal = |byte: u8| !matches!(byte, b'*' | b'?' | b'[' | b'\\');
+        let mut p = pattern.iter().zip(text).take_while(|(a, b)| a == b && is_literal(**a)).count();
+        let mut t = p;
         // Where the pattern continues after the last star, and from where in the text it was tried.
         let mut retry: Option<(usize, usize)> = None;
         let mut stars = 0;
@@ -70,6 +75,12 @@ impl Matcher {
                 None => match &mut retry {
                     Some((after, from)) => {
                         *from += 1;
+                        // A literal after the star can match only where the text has it.
+                        let next = pattern[*after];
+                        if is_literal(next) {
+                            let rest = text[*from..].iter();
+                            *from += rest.take_while(|&&byte| !self.equal(next, byte)).count();
+                        }
                         (p, t) = (*after, *from);
                     }
                     None => return false,
@@ -82,6 +93,7 @@ impl Matcher {
     }
 
     /// Length of the pattern's first element if it matches `byte`.
+    #[inline(always)]
     fn element(&self, pattern: &[u8], byte: u8) -> Option<usize> {
         match *pattern {
             [] => None,

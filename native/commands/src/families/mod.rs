@@ -17,6 +17,7 @@ pub mod sets;
 pub mod sort;
 pub mod sorted_sets;
 pub mod streams;
+mod string_list;
 pub mod strings;
 pub mod suggestions;
 mod unpaged_algebra;

@@ -8,6 +8,7 @@ use ferric_values::type_name;
 
 use crate::context::{Args, Context, KeyFilter};
 use crate::families::element_scan::{parse_count, parse_cursor};
+use crate::families::string_list::Strings;
 use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::MAX_KEYS;
 
@@ -25,8 +26,8 @@ pub fn keys(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let pattern = args[1].to_vec();
     let filter: NameFilter = Arc::new(move |name| pattern == b"*" || matches(&pattern, name));
     let is_owned = ctx.caller.owned_keys();
-    let mut found: Vec<_> =
-        ctx.access.list_keys(ctx.db, &filter)?.into_iter().map(Vec::from).collect();
+    let list = ctx.access.list_keys(ctx.db, &filter)?;
+    let mut found: Vec<_> = list.names().collect();
     is_owned.inspect(|is_owned| found.retain(|key| is_owned(key)));
     reply_keys(ctx, &found);
     Ok(())
@@ -39,14 +40,15 @@ pub fn scan(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(count, MAX_KEYS)?;
     let db = ctx.db;
     let mut steps = 0usize;
-    let mut found = Vec::new();
+    let mut names = Strings::with_capacity(count.min(MAX_KEYS));
     let next = ctx.access.scan_names(db, cursor, count, &mut |key, meta| {
         steps = steps.saturating_add(filter.steps(key));
         if (ctx.long || steps <= MAX_STEPS) && filter.accepts(key, meta.kind) {
-            found.push(key.to_vec());
+            names.push(key);
         }
     })?;
     ctx.bound(steps, MAX_STEPS)?;
+    let mut found: Vec<_> = names.iter().collect();
     ctx.caller.owned_keys().inspect(|is_owned| found.retain(|key| is_owned(key)));
     ctx.reply.array(2);
     ctx.reply.bulk(itoa::Buffer::new().format(next).as_bytes());
@@ -89,7 +91,7 @@ fn random_owned_key(
     }
 }
 
-fn reply_keys(ctx: &mut Context<'_, '_>, keys: &[Vec<u8>]) {
+fn reply_keys(ctx: &mut Context<'_, '_>, keys: &[&[u8]]) {
     ctx.reply.array(keys.len());
     for key in keys {
         ctx.reply.bulk(key);

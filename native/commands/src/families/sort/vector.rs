@@ -2,45 +2,10 @@
 
 use std::cmp::Ordering;
 
-use ferric_resp::pool;
 use ferric_values::numbers::parse_f64;
 
 use crate::families::as_c_string;
-
-/// Many strings in one buffer.
-#[derive(Default)]
-pub(super) struct Strings {
-    bytes: Vec<u8>,
-    ends: Vec<usize>,
-}
-
-impl Strings {
-    pub(super) fn push(&mut self, string: &[u8]) {
-        pool::avoid_doubling(&mut self.bytes, string.len());
-        self.bytes.extend_from_slice(string);
-        self.ends.push(self.bytes.len());
-    }
-
-    /// Number of strings.
-    pub(super) fn len(&self) -> usize {
-        self.ends.len()
-    }
-
-    /// Bytes of the strings.
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes.len()
-    }
-
-    /// The string at an index, which must be in range.
-    pub(super) fn get(&self, number: usize) -> &[u8] {
-        let start = number.checked_sub(1).map_or(0, |before| self.ends[before]);
-        &self.bytes[start..self.ends[number]]
-    }
-
-    pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> + Clone {
-        (0..self.len()).map(|number| self.get(number))
-    }
-}
+pub(super) use crate::families::string_list::Strings;
 
 /// The sort key of each element.
 pub(super) enum Weights {
@@ -79,6 +44,9 @@ impl Weights {
         collation: Collation,
         descending: bool,
     ) -> Vec<usize> {
+        // One search for a NUL spares two in each comparison.
+        let compared = if let Weights::Texts(texts, _) = self { texts } else { elements };
+        let collation = if compared.has_nul() { collation } else { Collation::Binary };
         let directed = |order: Ordering| if descending { order.reverse() } else { order };
         let mut numbers: Vec<usize> = (0..elements.len()).collect();
         match self {

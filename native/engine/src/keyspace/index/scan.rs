@@ -18,6 +18,7 @@ use super::size::MAX_BITS;
 use super::slot::{HASH_BITS, Slot};
 use super::table::{Table, UNITS};
 use super::writer::Index;
+use crate::base::prefetch::prefetch;
 
 /// Leading hash bits that a cursor can name. Deeper tables, which take some 400 million keys in
 /// one index, are visited together with their siblings.
@@ -28,6 +29,8 @@ pub(crate) const CURSOR_BITS: u32 = MAX_DEPTH + 1 + MAX_BITS;
 const END: u64 = 1 << HASH_BITS;
 /// Steps that do not count against a scan's budget. They take a few microseconds.
 const FREE_STEPS: usize = 1024;
+/// How many home slots ahead a scan prefetches.
+const PREFETCHED_STEPS: usize = 4;
 /// Entries that one step of a [`Window`] holds at most, on average.
 const WINDOW_STEP: u64 = 16;
 
@@ -74,14 +77,16 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    /// The window at `cursor` that holds about `budget` of `entries` evenly spread entries.
-    pub(crate) fn at(cursor: u64, entries: u64, budget: usize) -> Window {
+    /// The window at `cursor` that costs about `budget`, if `indexes` have `entries` together.
+    pub(crate) fn at(cursor: u64, indexes: usize, entries: u64, budget: usize) -> Window {
         let mut from = Cursor::decode(cursor);
         while from.depth < MAX_DEPTH && entries >> from.depth > WINDOW_STEP * UNITS as u64 {
             from.depth += 1;
         }
-        let in_range = (entries >> from.depth).max(1) as usize;
-        let steps = budget.saturating_mul(UNITS).div_ceil(in_range).clamp(1, UNITS);
+        // However narrow the range is, its steps run through one table of each index.
+        let in_tables = entries.min((indexes * UNITS / 2) as u64);
+        let passed = (entries >> from.depth).max(in_tables).max(1) as usize;
+        let steps = budget.saturating_mul(UNITS).div_ceil(passed).clamp(1, UNITS);
         Window { from, end_step: (from.step + steps).min(UNITS) }
     }
 
@@ -96,24 +101,45 @@ impl Window {
 }
 
 /// Visits a table's entries in a range of hashes and in steps that share a home slot there.
+/// Returns the number of entries in those steps, also of other ranges, because they cost as much to
+/// find. A scan that did not count them would pass whole tables for a narrow range.
+#[inline(always)]
 fn visit_steps(
     table: &Table,
     hashes: &Range<u64>,
     steps: &Range<usize>,
     mut visit: impl FnMut(Slot),
-) {
-    for slot in table.in_unit(reversed(steps.start) % table.units()) {
+) -> usize {
+    // Consecutive steps are far apart in the table.
+    prefetch(table.home(reversed(steps.start + PREFETCHED_STEPS * steps.len()) as u32));
+    let mut passed = 0;
+    table.visit_unit(reversed(steps.start) & (table.units() - 1), |slot| {
         // A table that has been merged or has shrunk holds other entries here too.
         let hash = slot.hash();
-        if hashes.contains(&hash.into()) && steps.contains(&reversed(hash as usize)) {
-            visit(slot);
+        if steps.contains(&reversed(hash as usize)) {
+            passed += 1;
+            if hashes.contains(&hash.into()) {
+                visit(slot);
+            }
         }
-    }
+    });
+    passed
 }
 
 /// Reverses the low bits of a hash, which gives its step. The function is its own inverse.
+#[inline]
 fn reversed(bits: usize) -> usize {
-    bits.reverse_bits() >> (usize::BITS - MAX_BITS)
+    // x86-64 has no instruction for it.
+    static REVERSED: [u16; UNITS] = {
+        let mut all = [0; UNITS];
+        let mut at = 0;
+        while at < UNITS {
+            all[at] = (at as u16).reverse_bits() >> (u16::BITS - MAX_BITS);
+            at += 1;
+        }
+        all
+    };
+    REVERSED[bits % UNITS].into()
 }
 
 impl Index {
@@ -142,10 +168,7 @@ impl Index {
                 }
                 let due = at.step..(at.step | (stride - 1)) + 1;
                 for table in &tables {
-                    visit_steps(table, &range, &due, |slot| {
-                        visit(slot);
-                        used += 1;
-                    });
+                    used += visit_steps(table, &range, &due, &mut visit);
                 }
                 steps += 1;
                 used += usize::from(steps > FREE_STEPS && steps % 16 == 0);
@@ -156,18 +179,20 @@ impl Index {
         (0, used)
     }
 
-    /// Visits the entries of a window.
-    pub(crate) fn scan_window(&self, window: Window, mut visit: impl FnMut(Slot)) {
-        let Some(directory) = self.directory() else { return };
+    /// Visits the entries of a window, and returns how much of the budget that used.
+    pub(crate) fn scan_window(&self, window: Window, mut visit: impl FnMut(Slot)) -> usize {
+        let Some(directory) = self.directory() else { return 0 };
+        let mut used = 0;
         let Window { from, end_step } = window;
         for table in self.tables_of(directory, from) {
             let (mut step, stride) = (from.step, UNITS / table.units());
             while step < end_step {
                 let due = step..end_step.min((step | (stride - 1)) + 1);
-                visit_steps(table, &(from.start..from.end()), &due, &mut visit);
+                used += visit_steps(table, &(from.start..from.end()), &due, &mut visit);
                 step = due.end;
             }
         }
+        used
     }
 
     fn table_with<'i>(&'i self, directory: &'i Directory, hash: u64) -> &'i Table {
@@ -244,7 +269,7 @@ mod tests {
                     (cursor, _) = index.scan(cursor, budget, visit);
                 } else {
                     // Other indexes may hold any number of further entries.
-                    let window = Window::at(cursor, index.len() << rng.u32(..6), budget);
+                    let window = Window::at(cursor, 1, index.len() << rng.u32(..6), budget);
                     index.scan_window(window, visit);
                     cursor = window.next();
                 }
@@ -294,5 +319,37 @@ mod tests {
             let decoded = Cursor::decode(cursor);
             assert_eq!(Cursor::decode(decoded.encode()), decoded);
         }
+    }
+
+    #[test]
+    fn a_window_has_exactly_the_entries_of_its_range_and_steps() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        for count in [12, 800, 5_000] {
+            let index = index_of(count);
+            for _ in 0..30 {
+                let depth = rng.u32(..4);
+                let start = rng.u64(..1 << depth) * (END >> depth);
+                let from = Cursor { start, depth, step: rng.usize(..UNITS) };
+                let end_step = rng.usize(from.step..=UNITS);
+                let mut seen = Vec::new();
+                index.scan_window(Window { from, end_step }, |slot| seen.push(slot.address()));
+                seen.sort_unstable();
+                let expected = (0..count).map(slot).filter(|slot| {
+                    let step = slot.hash().reverse_bits() >> (u32::BITS - MAX_BITS);
+                    (start..from.end()).contains(&slot.hash().into())
+                        && (from.step..end_step).contains(&(step as usize))
+                });
+                assert_eq!(seen, expected.map(Slot::address).collect::<Vec<_>>());
+            }
+        }
+    }
+
+    #[test]
+    fn a_range_narrower_than_its_table_uses_the_budget_in_few_steps() {
+        let index = index_of(5_000);
+        let cursor = Cursor { start: 0, depth: MAX_DEPTH, step: 0 }.encode();
+        let window = Window::at(cursor, 1, index.len(), 20);
+        assert!(window.end_step < 100 && index.scan_window(window, |_| ()) >= 10);
+        assert!((cursor..cursor + 100).contains(&index.scan(cursor, 20, |_| ()).0));
     }
 }

@@ -117,19 +117,24 @@ impl Table {
         UNITS.min(1 << self.bits)
     }
 
-    /// The entries of one unit: those whose hash has these low bits.
-    pub(crate) fn in_unit(&self, unit: usize) -> impl Iterator<Item = Slot> + '_ {
-        (unit as u32..1 << self.bits).step_by(UNITS).flat_map(|low| self.with_low_bits(low))
-    }
-
-    fn with_low_bits(&self, low: u32) -> impl Iterator<Item = Slot> + '_ {
-        let (before, from_home) = self.cells.split_at(self.home_position(low));
-        from_home
-            .iter()
-            .chain(before)
-            .map(Cell::load)
-            .take_while(|slot| !slot.is_empty())
-            .filter(move |slot| slot.is_live() && self.low_bits(slot.hash()) == low)
+    /// Visits the entries of one unit: those whose hash has these low bits.
+    #[inline]
+    pub(crate) fn visit_unit(&self, unit: usize, mut visit: impl FnMut(Slot)) {
+        let mask = self.low_bits(u32::MAX);
+        let mut low = unit as u32;
+        while low <= mask {
+            let mut cells = self.cells[self.home_position(low)..].iter();
+            // The caller excludes the writer, so there is an empty slot.
+            loop {
+                match cells.next().map(Cell::load) {
+                    None => cells = self.cells.iter(),
+                    Some(slot) if slot.is_empty() => break,
+                    Some(slot) if slot.hash() & mask == low && slot.is_live() => visit(slot),
+                    Some(_) => {}
+                }
+            }
+            low += UNITS as u32;
+        }
     }
 
     /// Bytes of memory.

@@ -188,16 +188,15 @@ impl Access<'_> {
             return Ok(0);
         }
         let seen = self.pending_keys(pending.space);
-        self.scan_stored(
-            ScanTarget { space: pending.space, part },
-            cursor,
-            budget,
-            &mut |key, entry| {
-                if seen.is_empty() || !seen.contains(key) {
-                    visit(key, entry);
-                }
-            },
-        )
+        let scanned = ScanTarget { space: pending.space, part };
+        if seen.is_empty() {
+            return self.scan_stored(scanned, cursor, budget, visit);
+        }
+        self.scan_stored(scanned, cursor, budget, &mut |key, entry| {
+            if !seen.contains(key) {
+                visit(key, entry);
+            }
+        })
     }
 
     fn scan_stored(
@@ -248,7 +247,7 @@ impl Access<'_> {
             entries += shard.spaces[usize::from(scanned.space)].index.len();
             self.release_held(shard);
         }
-        let window = Window::at(at.position, entries, budget);
+        let window = Window::at(at.position, shards.len(), entries, budget);
         let mut all = Chunk { next: window.next(), used: 0, is_cold: false, held: None };
         for number in shards {
             let chunk =
@@ -293,13 +292,14 @@ impl Access<'_> {
         visit: &mut dyn FnMut(&[u8], Entry<'_>),
     ) -> Result<Chunk, ReadError> {
         let mut found: Vec<(Slot, Visit<'_>)> = Vec::with_capacity(match span {
-            Span::From { budget, .. } => budget,
+            // The last step may exceed the budget.
+            Span::From { budget, .. } => budget + 8,
             Span::Window(_) => 0,
         });
         let (mut outcome, mut is_cold) = (Ok(()), false);
         let unstored = self.unstored_keys(number, &shard.spaces[usize::from(space)])?;
         let index = &shard.spaces[usize::from(space)].index;
-        let mut note = |slot| {
+        let note = |slot| {
             match self.entry_of(shard, number, space, slot, part) {
                 Ok(entry) => {
                     if let Visit::Record(record) = entry {
@@ -316,14 +316,7 @@ impl Access<'_> {
         };
         let (next, used) = match span {
             Span::From { position, budget } => index.scan(position, budget, note),
-            Span::Window(window) => {
-                let mut used = 0;
-                index.scan_window(window, |slot| {
-                    note(slot);
-                    used += 1;
-                });
-                (window.next(), used)
-            }
+            Span::Window(window) => (window.next(), index.scan_window(window, note)),
         };
         outcome?;
         self.catch_up_for_listing(|| found.iter().any(|(slot, _)| slot.expiry_s() != 0));
@@ -350,6 +343,7 @@ impl Access<'_> {
     }
 
     /// See [`Access::see_expired`].
+    #[inline(always)]
     fn is_expired_and_held(&self, shard: &Shard, slot: Slot, entry: Visit<'_>) -> bool {
         let mut is_held = false;
         if slot.expiry_s() != 0 {
@@ -388,6 +382,7 @@ impl Access<'_> {
     }
 
     /// Resolves an entry of a locked shard. Notes it as missing if `part` is not in memory.
+    #[inline(always)]
     pub(super) fn entry_of<'s>(
         &mut self,
         shard: &'s Shard,
@@ -412,6 +407,7 @@ impl Access<'_> {
     }
 
     /// Visits an entry whose shard is locked, unless it has expired.
+    #[inline(always)]
     pub(super) fn visit(
         &self,
         slot: Slot,

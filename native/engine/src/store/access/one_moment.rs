@@ -10,6 +10,7 @@ use ferric_runtime::sim::probe::{self, is_broken};
 use ferric_runtime::{thread, time};
 
 use super::Access;
+use super::key_list::{FoundKeys, KeyList};
 use super::locks::ShardReadGuard;
 use super::order::{Restart, Role};
 use crate::format::error::{Contended, ReadError};
@@ -20,8 +21,6 @@ use crate::keyspace::shard::{Lister, NameFilter, Scope, Shard};
 const KEYS_PER_STEP: usize = 1024;
 /// How often a finished listing checks whether a woken client has used its key.
 const PROMISE_POLL_INTERVAL: Duration = Duration::from_millis(1);
-
-type Name = Box<[u8]>;
 
 impl<'e> Access<'e> {
     /// Locks all shards for reading. No transaction may be open.
@@ -82,15 +81,14 @@ impl<'e> Access<'e> {
     ///
     /// # Errors
     /// A shard stayed locked past the timeout, or names cannot be read.
-    pub fn list_keys(&mut self, space: u16, filter: &NameFilter) -> Result<Vec<Name>, ReadError> {
-        let names_of = |keys: Vec<(End, Name)>| keys.into_iter().map(|(_, name)| name).collect();
+    pub fn list_keys(&mut self, space: u16, filter: &NameFilter) -> Result<KeyList, ReadError> {
         // A follower's read is validated afterwards.
-        let mut names: Vec<Name> = if self.transaction.is_some()
+        let names = if self.transaction.is_some()
             || self.durable_keys.is_some()
             || self.core.log.follows()
             || is_broken("a listing misses changes")
         {
-            names_of(self.scan_all(space, filter)?)
+            self.scan_all(space, filter)?
         } else if let Some(names) = self.list_beside_writers(space, filter)? {
             names
         } else {
@@ -99,21 +97,18 @@ impl<'e> Access<'e> {
             self.let_transaction_wait();
             let keys = self.scan_all(space, filter);
             self.roll_back();
-            names_of(keys?)
+            keys?
         };
-        // A key may be visited twice when the index grows meanwhile.
-        names.sort_unstable();
-        names.dedup();
-        Ok(names)
+        Ok(names.into_list())
     }
 
-    fn scan_all(&mut self, space: u16, filter: &NameFilter) -> Result<Vec<(End, Name)>, ReadError> {
-        let mut keys = Vec::new();
+    fn scan_all(&mut self, space: u16, filter: &NameFilter) -> Result<FoundKeys, ReadError> {
+        let mut keys = FoundKeys::default();
         let mut cursor = 0;
         loop {
             cursor = self.scan_names(space, cursor, KEYS_PER_STEP, &mut |name, meta| {
                 if filter(name) {
-                    keys.push((meta.end(), name.into()));
+                    keys.push(meta.end(), name);
                 }
             })?;
             if cursor == 0 {
@@ -127,7 +122,7 @@ impl<'e> Access<'e> {
         &mut self,
         space: u16,
         filter: &NameFilter,
-    ) -> Result<Option<Vec<Name>>, ReadError> {
+    ) -> Result<Option<FoundKeys>, ReadError> {
         let lister = Arc::new(Lister::new(filter));
         // That changes with each flush or swap.
         let arranged_at = |shard: &Shard| shard.spaces[usize::from(space)].lsn;
@@ -143,16 +138,16 @@ impl<'e> Access<'e> {
         let keys = self.scan_all(space, filter);
         self.set_replaying(is_replaying);
         let mut keys = keys?;
-        keys.sort_unstable_by_key(|(end, _)| end.at_ms.wrapping_sub(1));
+        keys.sort_by_expiry();
         let changes = loop {
             let shards = self.hold_all_when_settled()?;
             self.read_clock();
             let mut noted = lister.changes();
             let changes = noted.as_mut().filter(|_| began_at == Some(arranged_at(&shards[0])));
             let Some(changes) = changes else { return Ok(None) };
-            let is_over = |(end, _): &(End, &Name)| end.is_over(self.now_ms);
-            let scanned = keys.iter().map(|(end, name)| (*end, name)).take_while(is_over);
-            let changed = changes.iter().filter_map(|(name, end)| Some(((*end)?, name)));
+            let is_over = |(end, _): &(End, &[u8])| end.is_over(self.now_ms);
+            let scanned = keys.iter().take_while(is_over);
+            let changed = changes.iter().filter_map(|(name, end)| Some(((*end)?, &**name)));
             let held = scanned
                 .filter(|(_, name)| !changes.contains_key(*name))
                 .chain(changed.filter(is_over))
@@ -165,9 +160,12 @@ impl<'e> Access<'e> {
             self.await_holder(shard, hash)?;
         };
         self.depend_on_listing();
-        keys.retain(|(_, name)| !changes.contains_key(name));
-        keys.extend(changes.into_iter().filter_map(|(name, end)| Some((end?, name))));
-        let live = keys.into_iter().filter(|(end, _)| !end.is_over(self.now_ms));
-        Ok(Some(live.map(|(_, name)| name).collect()))
+        keys.retain(|end, name| !end.is_over(self.now_ms) && !changes.contains_key(name));
+        for (name, end) in changes {
+            if let Some(end) = end.filter(|end| !end.is_over(self.now_ms)) {
+                keys.push(end, &name);
+            }
+        }
+        Ok(Some(keys))
     }
 }
