@@ -24,6 +24,32 @@ pub(super) fn pack(registers: [u8; 4]) -> [u8; 3] {
     [a, b, c]
 }
 
+/// Raises all registers, of one byte each, to the dense ones.
+pub(super) fn merge_into(registers: &mut [u8], dense: &[u8]) {
+    #[cfg(target_arch = "x86_64")]
+    if is_x86_feature_detected!("avx2") {
+        // SAFETY: the function requires only AVX2, which was just checked.
+        return unsafe { super::avx2::merge_into(registers, dense) };
+    }
+    for (ours, theirs) in registers.as_chunks_mut::<4>().0.iter_mut().zip(dense.as_chunks().0) {
+        for (ours, theirs) in ours.iter_mut().zip(unpack(*theirs)) {
+            *ours = (*ours).max(theirs);
+        }
+    }
+}
+
+/// Overwrites all dense registers with those of one byte each.
+pub(super) fn pack_into(dense: &mut [u8], registers: &[u8]) {
+    #[cfg(target_arch = "x86_64")]
+    if is_x86_feature_detected!("avx2") {
+        // SAFETY: the function requires only AVX2, which was just checked.
+        return unsafe { super::avx2::pack_into(dense, registers) };
+    }
+    for (out, group) in dense.as_chunks_mut().0.iter_mut().zip(registers.as_chunks().0) {
+        *out = pack(*group);
+    }
+}
+
 /// The offset of a register's three-byte group, and its index in the group.
 fn group(register: usize) -> (usize, usize) {
     (register / 4 * 3, register % 4)

@@ -14,6 +14,8 @@
 
 use std::borrow::Cow;
 
+#[cfg(target_arch = "x86_64")]
+mod avx2;
 mod dense;
 mod estimate;
 mod hash;
@@ -98,7 +100,7 @@ pub fn raise(
     sparse_max: usize,
 ) -> Result<bool, Corrupted> {
     if encoding(value) == Some(Encoding::Sparse) {
-        match sparse::find(&value[HEADER..], place)? {
+        match sparse::find(&value[HEADER..], place, &mut sparse::Start::default())? {
             sparse::Found::High => return Ok(false),
             sparse::Found::Low(opcode) => {
                 if opcode.replace(value.to_mut(), place, sparse_max) {
@@ -126,9 +128,7 @@ pub fn make_dense(value: &mut Vec<u8>) -> Result<bool, Corrupted> {
     }
     let mut registers = Registers::new();
     registers.merge(value)?;
-    value.truncate(HEADER);
-    value[ENCODING_AT] = 0;
-    registers.append_dense(value);
+    registers.store_dense(value);
     Ok(true)
 }
 

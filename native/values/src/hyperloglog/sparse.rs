@@ -95,22 +95,42 @@ pub(super) struct Opcode {
     before: usize,
 }
 
-/// Finds the run that contains the register of `place`.
-pub(super) fn find(bytes: &[u8], place: RegisterRank) -> Result<Found, Corrupted> {
+/// Where a run begins: its first register, and its offset.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Start {
+    first: usize,
+    at: usize,
+}
+
+/// Finds the run that contains the register of `place`. `from` advances to the run before it, whose
+/// start a replacement does not move, so that the search for a later register can resume there.
+pub(super) fn find(
+    bytes: &[u8],
+    place: RegisterRank,
+    from: &mut Start,
+) -> Result<Found, Corrupted> {
     if place.rank > MAX_VALUE {
         return Ok(Found::TooHigh);
     }
-    let (mut first, mut at, mut before) = (0, 0, 0);
-    for run in runs(bytes) {
+    // That run may have been joined with the wanted one, and its own predecessor is unknown.
+    if Run::read(&bytes[from.at..]).is_some_and(|run| place.register < from.first + run.len) {
+        *from = Start::default();
+    }
+    let Start { mut first, mut at } = *from;
+    let mut before = *from;
+    while let Some(run) = bytes.get(at..).and_then(Run::read) {
         if place.register < first + run.len {
             if at + run.bytes > bytes.len() {
                 return Err(Corrupted);
             }
             let is_high = run.rank >= place.rank;
-            let found = Opcode { run, first, at, before };
+            *from = before;
+            let found = Opcode { run, first, at, before: before.at };
             return Ok(if is_high { Found::High } else { Found::Low(found) });
         }
-        (first, before, at) = (first + run.len, at, at + run.bytes);
+        before = Start { first, at };
+        first += run.len;
+        at += run.bytes;
     }
     Err(Corrupted)
 }

@@ -144,3 +144,45 @@ proptest! {
         let _ = make_dense(&mut value);
     }
 }
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    #[test]
+    fn whole_dense_values_agree_with_single_registers(seed: u64) {
+        let mut rng = crate::rng::SampleRng::new(seed);
+        let bytes: Vec<u8> = (0..dense::LEN).map(|_| rng.bits() as u8).collect();
+        let old: Vec<u8> = (0..REGISTERS).map(|_| rng.below(RANKS) as u8).collect();
+        let mut merged = old.clone();
+        dense::merge_into(&mut merged, &bytes);
+        let mut packed = bytes.clone();
+        dense::pack_into(&mut packed, &merged);
+        let mut union = Registers::new();
+        union.merge(&[header(Encoding::Dense), packed.clone()].concat()).unwrap();
+        prop_assert_eq!(union.histogram(), dense::histogram(&packed));
+        for at in (0..REGISTERS).rev().step_by(7) {
+            prop_assert_eq!(merged[at], old[at].max(dense::register(&bytes, at)));
+            prop_assert_eq!(dense::register(&packed, at), merged[at]);
+        }
+    }
+
+    #[test]
+    fn a_stored_union_has_the_bytes_of_raising_each_register(
+        places in prop::collection::vec((0..2usize, 0..150usize, 1..3u8), 0..300),
+        max in 40..200usize,
+    ) {
+        let mut values = [Cow::Owned(empty()), Cow::Owned(empty())];
+        for (side, register, rank) in places {
+            raise(&mut values[side], RegisterRank { register, rank }, SPARSE_MAX).unwrap();
+        }
+        let mut union = Registers::new();
+        values.iter().try_for_each(|value| union.merge(value)).unwrap();
+        let [mut expected, _] = values;
+        let mut stored = expected.to_vec();
+        union.store_sparse(&mut stored, max).unwrap();
+        for (register, &rank) in union.values().iter().enumerate().filter(|it| *it.1 > 0) {
+            raise(&mut expected, RegisterRank { register, rank }, max).unwrap();
+        }
+        prop_assert_eq!(stored, expected.into_owned());
+    }
+}

@@ -23,6 +23,9 @@ const MAX_VALUES: usize = 16;
 /// Maximum number of sparse runs that a command may process on a normal scheduler.
 const MAX_RUNS: usize = 1 << 18;
 
+/// Maximum total size of the sparse values that PFMERGE joins on a normal scheduler.
+const MAX_MERGED_SPARSE_BYTES: usize = 4096;
+
 /// The error for a string that is not a HyperLogLog.
 const NOT_HYPERLOGLOG: Fault =
     Fault::error("WRONGTYPE Key is not a valid HyperLogLog string value.");
@@ -165,25 +168,22 @@ pub fn pfmerge(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let keys: Vec<Key<'_>> = args[1..].iter().map(|arg| ctx.key(arg)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
     let (mut union, mut dense) = (Registers::new(), false);
+    let mut merged_bytes = 0;
     for key in &keys {
         if let Some(entry) = check(lookup.read(&mut locked, key)?)? {
             dense |= hyperloglog::encoding(entry.value) == Some(Encoding::Dense);
+            merged_bytes += entry.value.len();
             union.merge(entry.value)?;
         }
     }
     let old = lookup.modify(&mut locked, &keys[0])?;
     let mut value = old.map_or_else(hyperloglog::empty, |old| old.value.to_vec());
     if dense {
-        hyperloglog::make_dense(&mut value)?;
+        union.store_dense(&mut value);
     } else {
-        let longest = sparse_max.max(value.len()).min(hyperloglog::REGISTERS);
-        lookup.bound(union.places().count().saturating_mul(longest), MAX_RUNS)?;
+        lookup.bound(merged_bytes, MAX_MERGED_SPARSE_BYTES)?;
+        union.store_sparse(&mut value, sparse_max)?;
     }
-    let mut value = Cow::Owned(value);
-    for place in union.places() {
-        hyperloglog::raise(&mut value, place, sparse_max)?;
-    }
-    let mut value = value.into_owned();
     hyperloglog::invalidate_count(&mut value);
     ctx.reply.ok();
     let change = replaced(old, value);
