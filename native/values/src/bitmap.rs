@@ -79,8 +79,13 @@ pub fn position(bytes: &[u8], bit: bool, first: u64, last: u64) -> Option<u64> {
 
 /// Index of the first byte that is not `none`.
 fn skip(bytes: &[u8], none: u8) -> Option<usize> {
-    let (words, _) = bytes.as_chunks::<WORD>();
-    let whole = words.iter().take_while(|word| **word == [none; WORD]).count() * WORD;
+    // The compiler tests a block with vector instructions, since nothing ends that test early.
+    const BLOCK: usize = 8 * WORD;
+    let is_skipped = |block: &&[u8; BLOCK]| {
+        let words = block.as_chunks().0.iter().map(|word| u64::from_ne_bytes(*word));
+        words.fold(0, |found, word| found | (word ^ u64::from_ne_bytes([none; WORD]))) == 0
+    };
+    let whole = bytes.as_chunks().0.iter().take_while(is_skipped).count() * BLOCK;
     bytes[whole..].iter().position(|byte| *byte != none).map(|at| whole + at)
 }
 
@@ -239,5 +244,16 @@ mod tests {
         assert!(!bit(b"\xff", 8) && !bit(b"", 0) && !bit(b"\xff", u64::MAX));
         assert_eq!(field(b"\xff", 4, 8), 0xf0);
         assert_eq!(field(b"", u64::MAX - 64, 64), 0);
+    }
+
+    #[test]
+    fn a_single_bit_is_found_at_any_distance() {
+        for at in 0..1600 {
+            let mut bytes = [0; 200];
+            set_bit(&mut bytes, at, true);
+            assert_eq!(position(&bytes, true, 0, 1599), Some(at));
+            invert(&mut bytes);
+            assert_eq!(position(&bytes, false, 0, 1599), Some(at));
+        }
     }
 }

@@ -9,6 +9,9 @@ use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::Lookup;
 
+/// BITPOS searches this far before it considers the length of its range.
+const NEAR_BYTES: u64 = 128 << 10;
+
 /// `BITCOUNT key [start end [BYTE | BIT]]`
 pub fn bitcount(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     // Redis 7.0 parses the range only if the key exists.
@@ -63,8 +66,13 @@ pub fn bitpos(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let Some(entry) = string::check(entry)? else { return Ok(if bit { -1 } else { 0 }) };
         let (range, open) = search_range(&args[3..])?;
         let Some((first, last)) = range.bits_in(entry.value.len()) else { return Ok(-1) };
-        lookup.bound(((last - first) / 8) as usize, MAX_SCAN)?;
-        let found = bitmap::position(entry.value, bit, first, last);
+        // Only a search that does not end early is worth moving to a worker.
+        let near = last.min(first + 8 * NEAR_BYTES);
+        let mut found = bitmap::position(entry.value, bit, first, near);
+        if found.is_none() && near < last {
+            lookup.bound(((last - first) / 8) as usize, MAX_SCAN)?;
+            found = bitmap::position(entry.value, bit, near + 1, last);
+        }
         // If no end was given, the string counts as followed by zeros.
         let beyond = if open && !bit { last as i64 + 1 } else { -1 };
         Ok(found.map_or(beyond, |at| at as i64))
