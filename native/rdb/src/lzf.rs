@@ -6,6 +6,8 @@
 //! references by [`Compressor`], are those of liblzf by Marc Lehmann, as Redis uses it, so that the
 //! same input gives the same output.
 
+use std::cell::RefCell;
+
 use crate::Error;
 
 /// Bits of the hash that finds earlier occurrences of three bytes.
@@ -23,6 +25,15 @@ const MAX_MATCH: usize = 264;
 /// The maximum decompressed size of `len` bytes. The longest reference takes three bytes.
 pub fn max_expansion(len: u64) -> u64 {
     (len / 3 + 1).saturating_mul(MAX_MATCH as u64)
+}
+
+/// [`Compressor::compress`] with the thread's compressor, whose table takes 256 KiB. A new table
+/// would cost many times as much as the rest of a short DUMP.
+pub(crate) fn compress(input: &[u8], limit: usize, out: &mut Vec<u8>) -> bool {
+    thread_local! {
+        static COMPRESSOR: RefCell<Compressor> = RefCell::default();
+    }
+    COMPRESSOR.with_borrow_mut(|compressor| compressor.compress(input, limit, out))
 }
 
 /// An LZF compressor. It keeps its table between strings, because clearing it takes longer than
@@ -93,14 +104,16 @@ impl Compression<'_> {
         true
     }
 
-    /// Records the position, and returns the previous one with the same hash.
+    /// Records the position, and returns the previous one with the same hash if it is within reach.
     fn note(&mut self, at: usize) -> Option<usize> {
         let hash = self.input[at..at + 3].iter().fold(0, |hash, byte| hash << 8 | u32::from(*byte));
         let slot = (hash >> (24 - HASH_BITS)).wrapping_sub(hash.wrapping_mul(5));
         let slot = slot as usize & ((1 << HASH_BITS) - 1);
         let here = self.base + at as u32 + 1;
-        let before = std::mem::replace(&mut self.seen[slot], here).checked_sub(self.base + 1)?;
-        Some(before as usize)
+        let before = std::mem::replace(&mut self.seen[slot], here);
+        // One comparison, because whether a distant entry is of this string is unpredictable.
+        let first = here.saturating_sub(MAX_DISTANCE as u32).max(self.base + 1);
+        (before >= first).then(|| (before - self.base - 1) as usize)
     }
 
     /// The distance minus 1, and the length, of a match at the current position. As in liblzf, a
@@ -109,7 +122,7 @@ impl Compression<'_> {
         let before = self.note(self.at)?;
         let (here, there) = (&self.input[self.at..], &self.input[before..]);
         let distance = self.at - before - 1;
-        if distance >= MAX_DISTANCE || before == 0 || here[..3] != there[..3] {
+        if before == 0 || here[..3] != there[..3] {
             return None;
         }
         // liblzf leaves the input's last two bytes as literals, except that it takes its first
@@ -153,6 +166,7 @@ impl Compression<'_> {
         true
     }
 
+    #[inline(always)]
     fn push_literal(&mut self) {
         self.out.push(self.input[self.at]);
         self.at += 1;

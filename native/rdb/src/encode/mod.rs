@@ -23,7 +23,7 @@ pub use stream::{NodeLimits, StreamWriter};
 use crate::ValueType;
 use crate::functions::FUNCTION;
 use crate::input::{INT8, INT16, INT32, LZF};
-use crate::lzf::Compressor;
+use crate::lzf;
 use crate::module::ModuleType;
 use crate::packed::canonical_integer;
 
@@ -40,7 +40,6 @@ const MAX_INTEGER: usize = 11;
 #[derive(Debug, Default)]
 pub struct Writer {
     pub(crate) out: Vec<u8>,
-    compressor: Compressor,
     is_uncompressed: bool,
     file: Option<Box<file::Output>>,
 }
@@ -135,9 +134,7 @@ impl Writer {
     /// Returns false if compression saves too little.
     fn put_compressed(&mut self, value: &[u8]) -> bool {
         let mut compressed = Vec::new();
-        if self.is_uncompressed
-            || !self.compressor.compress(value, value.len() - MIN_SAVED, &mut compressed)
-        {
+        if self.is_uncompressed || !lzf::compress(value, value.len() - MIN_SAVED, &mut compressed) {
             return false;
         }
         self.out.push(0xc0 | LZF);
