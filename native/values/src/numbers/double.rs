@@ -40,6 +40,10 @@ pub fn parse_f64(text: &[u8]) -> Option<f64> {
 #[inline]
 fn parse_plain(text: &[u8]) -> Option<f64> {
     const MAX_PLAIN: usize = 32;
+    // The conversion rounds as the parser would.
+    if let Some(whole) = super::parse_i64(text) {
+        return Some(whole as f64);
+    }
     let plain = |byte: &u8| matches!(byte, b'0'..=b'9' | b'.' | b'-' | b'+');
     if text.len() > MAX_PLAIN || !text.iter().all(plain) {
         return None;

@@ -1,6 +1,7 @@
 //! GEOADD, GEOPOS, GEOHASH and GEODIST.
 
 use ferric_resp::Encoder;
+use ferric_values::numbers::format_fixed;
 use ferric_values::pattern::is_option;
 use ferric_values::sorted::SortedSet;
 
@@ -103,7 +104,7 @@ pub fn put_position(reply: &mut Encoder, place: Position, version: RedisVersion)
             reply.double(degrees);
             continue;
         }
-        let text = format!("{degrees:.17}");
+        let text = format_fixed(degrees, 17);
         let text = text.trim_end_matches('0').trim_end_matches('.');
         reply.double_text(if text == "-0" { "0" } else { text });
     }
@@ -111,5 +112,5 @@ pub fn put_position(reply: &mut Encoder, place: Position, version: RedisVersion)
 
 /// A distance with four decimals.
 pub fn put_distance(reply: &mut Encoder, distance: f64) {
-    reply.bulk_str(&format!("{distance:.4}"));
+    reply.bulk_str(&format_fixed(distance, 4));
 }
