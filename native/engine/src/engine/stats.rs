@@ -29,7 +29,7 @@ impl Engine {
             merged_segments: usage.merged,
             buffer_bytes: usage.buffer_bytes,
             mapped_bytes: usage.mapped_bytes,
-            last_sync_s: get(&counters.last_sync_s),
+            last_sync_s: self.last_sync_s(),
             recovery_ms: get(&counters.recovery_ms),
             cold_segments: usage.cold,
             max_memory: core.residency.memory().max(),
@@ -80,6 +80,11 @@ impl Engine {
         }
         self.measured.lock().clone_from(&stats);
         stats
+    }
+
+    /// [`Stats::last_sync_s`] without the cost of the other statistics.
+    pub fn last_sync_s(&self) -> u64 {
+        self.core.log.counters.last_sync_s.load(Ordering::Relaxed)
     }
 
     /// The running counters. Reading them takes no lock.

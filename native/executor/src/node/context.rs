@@ -139,8 +139,7 @@ pub fn engine_stats(ctx: &Context<'_, '_>) -> Stats {
 }
 
 /// Counters that other components keep and that are reported with the command counters.
-pub fn external_counters(ctx: &Context<'_, '_>) -> ExternalCounters {
-    let stats = engine_stats(ctx);
+pub fn external_counters(ctx: &Context<'_, '_>, stats: &Stats) -> ExternalCounters {
     let evicted = ctx.limits.eviction.evicted();
     ExternalCounters {
         expired: stats.expired,

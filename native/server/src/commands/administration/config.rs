@@ -11,7 +11,9 @@ use crate::commands::replicaof::store_login;
 use crate::features::replicas::consent;
 use crate::node::catalog::changes as catalog;
 use crate::node::catalog::has_catalog;
-use crate::node::context::{Args, Context, Fault, Handlers, Outcome, external_counters};
+use crate::node::context::{
+    Args, Context, Fault, Handlers, Outcome, engine_stats, external_counters,
+};
 
 pub(crate) const HANDLERS: Handlers = &[
     ("config|get", get),
@@ -139,7 +141,7 @@ fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 fn resetstat(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let others = external_counters(ctx);
+    let others = external_counters(ctx, &engine_stats(ctx));
     ctx.caller.server.stats().reset_external(others);
     ctx.caller.server.stats().reset();
     ctx.caller.server.clients().reset_statistics();

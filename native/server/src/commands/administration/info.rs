@@ -2,11 +2,15 @@
 //! is zero if clients rely on it.
 
 use std::fmt::Write;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::LazyLock;
 use std::sync::atomic::Ordering::Relaxed;
 
-use ferric_commands::{RedisVersion, table};
+use ferric_commands::RedisVersion;
 use ferric_engine::Stats;
 use ferric_runtime::time;
+use ferric_values::numbers::format_fixed;
 
 use super::module::{MODULES, Module};
 use super::persistence::{changes_since_save, last_save_s};
@@ -24,6 +28,8 @@ use crate::state::clients::pause::Scope;
 use crate::state::pubsub::Topic;
 
 pub(crate) const HANDLERS: Handlers = &[("info", info)];
+
+const USUAL_TEXT_BYTES: usize = 8 << 10;
 
 /// A section: its name, whether INFO shows it by default, and the function that writes it.
 struct Section {
@@ -51,12 +57,12 @@ const SECTIONS: &[Section] = &[
 ];
 
 fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let mut text = Text::default();
+    let mut text = Text { lines: String::with_capacity(USUAL_TEXT_BYTES), stats: None };
     for section in SECTIONS.iter().filter(|section| is_wanted(section, &args[1..])) {
         text.section(section.title);
         (section.write)(&mut text, ctx);
     }
-    ctx.reply.verbatim("txt", text.0.as_bytes());
+    ctx.reply.verbatim("txt", text.lines.as_bytes());
     Ok(())
 }
 
@@ -71,24 +77,40 @@ fn is_wanted(section: &Section, args: &[&[u8]]) -> bool {
 }
 
 /// The text of INFO.
-#[derive(Default)]
-struct Text(String);
+struct Text {
+    lines: String,
+    stats: Option<Rc<Stats>>,
+}
 
 impl Text {
+    /// They visit every shard and segment, so the sections of one reply share them.
+    fn engine_stats(&mut self, ctx: &Context<'_, '_>) -> Rc<Stats> {
+        Rc::clone(self.stats.get_or_insert_with(|| Rc::new(engine_stats(ctx))))
+    }
+
     fn section(&mut self, title: &str) {
-        if !self.0.is_empty() {
-            self.0.push_str("\r\n");
+        if !self.lines.is_empty() {
+            self.lines.push_str("\r\n");
         }
         self.line(format_args!("# {title}"));
     }
 
     fn line(&mut self, line: std::fmt::Arguments<'_>) {
         // Writing to a String cannot fail.
-        let _ = write!(self.0, "{line}\r\n");
+        let _ = self.lines.write_fmt(line);
+        self.lines.push_str("\r\n");
     }
 
     fn field(&mut self, name: &str, value: impl std::fmt::Display) {
-        self.line(format_args!("{name}:{value}"));
+        self.named_line(name, format_args!("{value}"));
+    }
+
+    /// Not inlined into each of some hundred fields.
+    #[inline(never)]
+    fn named_line(&mut self, name: &str, value: std::fmt::Arguments<'_>) {
+        self.lines.push_str(name);
+        self.lines.push(':');
+        self.line(value);
     }
 
     /// Writes a byte count, both exact and human-readable.
@@ -110,13 +132,14 @@ fn human(bytes: u64) -> String {
         value /= 1024.0;
         unit += 1;
     }
-    format!("{value:.2}{}", UNITS[unit])
+    format!("{}{}", format_fixed(value, 2), UNITS[unit])
 }
 
 fn server(text: &mut Text, ctx: &mut Context<'_, '_>) {
+    static EXECUTABLE: LazyLock<PathBuf> =
+        LazyLock::new(|| std::env::current_exe().unwrap_or_default());
     let server = ctx.caller.server;
     let uptime = time::since(server.started()).as_secs();
-    let executable = std::env::current_exe().unwrap_or_default();
     text.field("redis_version", ctx.caller.server.config().redis_version().text());
     text.field("ferricstore_version", server.version());
     text.field("ferricstore_commit", &server.config().options().commit);
@@ -134,7 +157,7 @@ fn server(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("uptime_in_days", uptime / 86_400);
     text.field("hz", 10);
     text.field("configured_hz", 10);
-    text.field("executable", executable.display());
+    text.field("executable", EXECUTABLE.display());
     text.field("config_file", server.node.settings.path().display());
     text.field("availability_zone", server.config().zone());
 }
@@ -177,14 +200,14 @@ fn clients(text: &mut Text, ctx: &mut Context<'_, '_>) {
 }
 
 fn memory(text: &mut Text, ctx: &mut Context<'_, '_>) {
-    let stats = engine_stats(ctx);
+    let stats = text.engine_stats(ctx);
     let memory = MemoryUse::of(ctx.caller.server, &stats);
     let MemoryUse { used, peak, dataset, process, .. } = memory;
     let share = |part: u64, whole: u64| 100.0 * part as f64 / whole.max(1) as f64;
     text.bytes("used_memory", used);
     text.bytes("used_memory_peak", peak);
-    text.line(format_args!("used_memory_peak_perc:{:.2}%", share(used, peak)));
-    text.line(format_args!("used_memory_dataset_perc:{:.2}%", share(dataset, used)));
+    text.field("used_memory_peak_perc", format_fixed(share(used, peak), 2) + "%");
+    text.field("used_memory_dataset_perc", format_fixed(share(dataset, used), 2) + "%");
     text.bytes("used_memory_rss", process.resident);
     text.bytes("used_memory_rss_peak", process.resident_peak);
     text.field("used_memory_overhead", used - dataset);
@@ -213,10 +236,11 @@ fn memory(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("mem_not_counted_for_evict", 0);
     text.field("mem_aof_buffer", ctx.caller.server.engine().undurable());
     text.field("mem_allocator", "libc");
-    text.line(format_args!("mem_fragmentation_ratio:{:.2}", memory.fragmentation()));
+    text.field("mem_fragmentation_ratio", format_fixed(memory.fragmentation(), 2));
     text.field("mem_fragmentation_bytes", memory.lost);
     text.field("active_defrag_running", 0);
-    let freed = ctx.caller.server.stats().external_since_reset(external_counters(ctx)).freed;
+    let freed =
+        ctx.caller.server.stats().external_since_reset(external_counters(ctx, &stats)).freed;
     text.field("lazyfree_pending_objects", stats.objects_unfreed);
     text.field("lazyfreed_objects", freed);
     text.bytes("total_system_memory", process.machine);
@@ -227,7 +251,7 @@ fn memory(text: &mut Text, ctx: &mut Context<'_, '_>) {
 }
 
 fn persistence(text: &mut Text, ctx: &mut Context<'_, '_>) {
-    let (engine, stats) = (ctx.caller.server.engine(), engine_stats(ctx));
+    let (engine, stats) = (ctx.caller.server.engine(), text.engine_stats(ctx));
     let failed = engine.failure().is_some();
     let status = |good: bool| if good { "ok" } else { "err" };
     text.field("loading", 0);
@@ -274,13 +298,14 @@ fn stats(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("instantaneous_ops_per_sec", rates.commands.round());
     text.field("total_net_input_bytes", totals.bytes_in);
     text.field("total_net_output_bytes", totals.bytes_out);
-    text.line(format_args!("instantaneous_input_kbps:{:.2}", rates.bytes_in / 1024.0));
-    text.line(format_args!("instantaneous_output_kbps:{:.2}", rates.bytes_out / 1024.0));
+    text.field("instantaneous_input_kbps", format_fixed(rates.bytes_in / 1024.0, 2));
+    text.field("instantaneous_output_kbps", format_fixed(rates.bytes_out / 1024.0, 2));
     text.field("rejected_connections", totals.refused);
     text.field("sync_full", 0);
     text.field("sync_partial_ok", 0);
     text.field("sync_partial_err", 0);
-    let others = ctx.caller.server.stats().external_since_reset(external_counters(ctx));
+    let others = external_counters(ctx, &text.engine_stats(ctx));
+    let others = ctx.caller.server.stats().external_since_reset(others);
     text.field("expired_keys", others.expired);
     text.field("expired_subkeys", others.expired_fields);
     text.field("evicted_scripts", others.evicted_scripts);
@@ -373,10 +398,10 @@ fn replication(text: &mut Text, ctx: &mut Context<'_, '_>) {
 
 fn cpu(text: &mut Text, _: &mut Context<'_, '_>) {
     let Some(time) = Os::cpu_time() else { return };
-    text.line(format_args!("used_cpu_sys:{:.6}", time.system));
-    text.line(format_args!("used_cpu_user:{:.6}", time.user));
-    text.line(format_args!("used_cpu_sys_children:{:.6}", time.children_system));
-    text.line(format_args!("used_cpu_user_children:{:.6}", time.children_user));
+    text.field("used_cpu_sys", format_fixed(time.system, 6));
+    text.field("used_cpu_user", format_fixed(time.user, 6));
+    text.field("used_cpu_sys_children", format_fixed(time.children_system, 6));
+    text.field("used_cpu_user_children", format_fixed(time.children_user, 6));
 }
 
 fn modules(text: &mut Text, _: &mut Context<'_, '_>) {
@@ -390,9 +415,10 @@ fn modules(text: &mut Text, _: &mut Context<'_, '_>) {
 fn commandstats(text: &mut Text, ctx: &mut Context<'_, '_>) {
     for statistics in ctx.caller.server.stats().commands() {
         let microseconds = statistics.nanos as f64 / 1_000.0;
-        let each = microseconds / statistics.calls.max(1) as f64;
+        let each = format_fixed(microseconds / statistics.calls.max(1) as f64, 2);
+        let microseconds = format_fixed(microseconds, 0);
         text.line(format_args!(
-            "cmdstat_{}:calls={},usec={:.0},usec_per_call={each:.2},rejected_calls={},failed_calls={}",
+            "cmdstat_{}:calls={},usec={},usec_per_call={each},rejected_calls={},failed_calls={}",
             statistics.name, statistics.calls, microseconds, statistics.rejected, statistics.failed,
         ));
     }
@@ -410,12 +436,13 @@ fn latencystats(text: &mut Text, ctx: &mut Context<'_, '_>) {
         return;
     }
     let percentages = config.percentiles();
-    for entry in table::entries() {
+    for entry in ctx.caller.server.stats().used_commands() {
         let Some(limits) = ctx.caller.server.stats().percentiles(entry.index, &percentages) else {
             continue;
         };
         let shown = percentages.iter().zip(limits);
-        let shown = shown.map(|(part, nanos)| format!("p{part}={:.3}", nanos as f64 / 1_000.0));
+        let shown =
+            shown.map(|(part, nanos)| format!("p{part}={}.{:03}", nanos / 1_000, nanos % 1_000));
         let shown = shown.collect::<Vec<_>>().join(",");
         text.field(&format!("latency_percentiles_usec_{}", entry.full_name), shown);
     }
@@ -472,7 +499,7 @@ fn keyspace(text: &mut Text, ctx: &mut Context<'_, '_>) {
 
 fn ferricstore(text: &mut Text, ctx: &mut Context<'_, '_>) {
     let engine = ctx.caller.server.engine();
-    let stats = engine_stats(ctx);
+    let stats = text.engine_stats(ctx);
     let (failure, paused) = (engine.failure(), engine.paused());
     let state = match (&failure, paused) {
         (Some(_), _) => "failed",
@@ -504,7 +531,7 @@ fn ferricstore(text: &mut Text, ctx: &mut Context<'_, '_>) {
         let Some(name) = metric.info else { continue };
         match metric.reader {
             Reader::Integer(read) => text.field(name, read(&sources)),
-            Reader::Ratio(read) => text.field(name, format_args!("{:.2}", read(&sources))),
+            Reader::Ratio(read) => text.field(name, format_fixed(read(&sources), 2)),
         }
     }
     archive_info(ctx.caller.server).iter().for_each(|(name, value)| text.field(name, value));

@@ -9,7 +9,7 @@ use ferric_values::pattern::is_option;
 use crate::base::control::Control;
 use crate::features::archive::request_archive_snapshot;
 use crate::features::export::save::{start_save, unsaved_changes};
-use crate::node::context::{Args, Context, Fault, Handlers, Outcome, engine_stats};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 
 pub(crate) const HANDLERS: Handlers = &[
     ("bgrewriteaof", bgrewriteaof),
@@ -157,7 +157,7 @@ pub(super) fn changes_since_save(ctx: &Context<'_, '_>, since_checkpoint: u64) -
 /// Unix time of the last sync, or the start time if there has been none yet: recovery keeps only
 /// durable data.
 fn last_sync_s(ctx: &Context<'_, '_>) -> u64 {
-    match engine_stats(ctx).last_sync_s {
+    match ctx.caller.server.engine().last_sync_s() {
         0 => ctx.caller.server.started_us() / 1_000_000,
         seconds => seconds,
     }

@@ -1,7 +1,7 @@
 //! Information from the operating system about the machine and this process.
 //!
 //! [`Os`] is `Linux` on Linux. On macOS, and on Linux with the `portable` feature, it is
-//! `Portable`. Test builds compile both.
+//! `Portable`.
 
 use std::path::Path;
 
@@ -11,7 +11,6 @@ mod glibc;
 mod linux;
 #[cfg(any(test, target_os = "macos"))]
 pub mod macos;
-#[cfg(any(test, not(target_os = "linux"), feature = "portable"))]
 mod portable;
 
 #[cfg(all(target_os = "linux", not(feature = "portable")))]

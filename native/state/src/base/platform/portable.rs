@@ -1,4 +1,4 @@
-//! macOS. It also runs on Linux, for tests.
+//! macOS, and the queries for which Linux needs nothing else.
 
 use std::ffi::CStr;
 use std::mem::MaybeUninit;
@@ -83,7 +83,8 @@ mod tests {
         // In a container, /proc may show less memory than the machine has.
         assert!(portable.machine >= own.machine && own.machine > 0);
         assert!((1 << 20..portable.machine).contains(&portable.resident), "{portable:?}");
-        assert_eq!(Portable::system(), Os::system());
+        let release = Os::read_system_file(Path::new("/proc/sys/kernel/osrelease"));
+        assert!(Portable::system().contains(release.unwrap_or_default().trim()));
         assert!(Portable::cpu_time().is_some_and(|time| time.user + time.system > 0.0));
     }
 }

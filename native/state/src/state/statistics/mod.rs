@@ -436,9 +436,16 @@ impl Stats {
         }
     }
 
+    /// The commands that have counters, which are usually few.
+    pub fn used_commands(&self) -> impl Iterator<Item = &'static table::CommandEntry> {
+        let threads: Vec<_> = self.calls.all().filter_map(|calls| calls.by_command.get()).collect();
+        let entries = table::entries().iter();
+        entries.filter(move |entry| threads.iter().any(|it| it[entry.index].get().is_some()))
+    }
+
     /// The statistics of every command that was called or refused at least once.
     pub fn commands(&self) -> Vec<CommandStats> {
-        let statistics = table::entries().iter().map(|entry| {
+        let statistics = self.used_commands().map(|entry| {
             let mut sum = CommandStats { name: &entry.full_name, ..CommandStats::default() };
             for counters in self.of_command(entry.index) {
                 sum.calls += counters.calls.load(Relaxed);
