@@ -259,6 +259,12 @@ impl ValueChange {
         ValueChange::Put { meta, image, object }
     }
 
+    /// [`ValueChange::put_as`] of the collection with this image.
+    pub(crate) fn put_encoded<T: Collection>(meta: Meta, image: Vec<u8>) -> ValueChange {
+        let value = if image.len() > MAX_DECODED { T::of_image(&image).ok() } else { None };
+        ValueChange::Put { meta, image, object: value.map(|value| Box::new(value) as _) }
+    }
+
     /// Replaces the key's value with this image.
     pub fn put_image(meta: Meta, image: Vec<u8>) -> ValueChange {
         ValueChange::Put { meta, image, object: None }

@@ -9,6 +9,9 @@ use super::table::Keyed;
 /// Maximum number of elements that are searched linearly. More go into a hash map.
 const MAX_LINEAR_SEARCH: usize = 16;
 
+/// The map grows on demand beyond this, because a command may change few of the elements it names.
+const MAX_RESERVED_NAMES: usize = 8192;
+
 /// Element states by name. Nothing is recorded for a command that names only one element.
 pub struct PendingEdits<'a, T> {
     linear: SmallVec<[(&'a [u8], T); 1]>,
@@ -59,6 +62,9 @@ impl<'a, T: Copy> PendingEdits<'a, T> {
             return;
         }
         if self.names > MAX_LINEAR_SEARCH {
+            if self.hashed.is_empty() {
+                self.hashed.reserve(self.names.min(MAX_RESERVED_NAMES));
+            }
             self.hashed.insert(name, state);
             return;
         }

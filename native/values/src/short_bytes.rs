@@ -39,6 +39,12 @@ impl ShortBytes {
         self.len += bytes.len();
     }
 
+    /// Empties it and keeps its memory.
+    pub(crate) fn clear(&mut self) {
+        self.len = 0;
+        self.heap.clear();
+    }
+
     #[inline(never)]
     fn spill(&mut self, bytes: &[u8]) {
         /// Enough for a pipeline of short changes, and small enough for the allocator's fast path.

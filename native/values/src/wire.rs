@@ -54,6 +54,21 @@ pub fn bytes_len(bytes: &[u8]) -> usize {
     number_len(bytes.len() as u64) + bytes.len()
 }
 
+/// `a == b`, for a search in which most strings differ. Similar names usually differ near one end,
+/// which this finds without a call.
+#[inline(always)]
+pub(crate) fn is_same(a: &[u8], b: &[u8]) -> bool {
+    if a.len() != b.len() {
+        return false;
+    }
+    if a.len() < 4 {
+        return a.last() == b.last() && a.first() == b.first() && a.get(1) == b.get(1);
+    }
+    a.last_chunk::<4>() == b.last_chunk()
+        && a.first_chunk::<4>() == b.first_chunk()
+        && (a.len() <= 8 || a == b)
+}
+
 /// Passes each complete element at the front of `bytes` to `take`, until `read` fails. Returns the
 /// number of bytes consumed.
 ///
@@ -134,11 +149,22 @@ impl<'b> Reader<'b> {
                 self.rest = rest;
                 Ok(u64::from(*byte))
             }
-            _ => self.long_number(),
+            _ => {
+                // Through a copy, so that the reader of a loop can stay in registers.
+                let mut copy = *self;
+                let number = copy.long_number();
+                *self = copy;
+                number
+            }
         }
     }
 
+    #[inline(never)]
     fn long_number(&mut self) -> Result<u64, Malformed> {
+        if let [low, high @ ..0x80, rest @ ..] = self.rest {
+            self.rest = rest;
+            return Ok(u64::from(low & 0x7f) | u64::from(*high) << 7);
+        }
         let mut number = 0u64;
         for shift in (0..).step_by(7).take(MAX_NUMBER) {
             let byte = self.byte()?;
@@ -245,5 +271,18 @@ mod tests {
         let mut largest = [0xff; 10];
         largest[9] = 1;
         assert_eq!(Reader::new(&largest).number(), Ok(u64::MAX));
+    }
+
+    #[test]
+    fn strings_are_the_same_only_if_every_byte_is() {
+        for len in 0..20 {
+            let text = vec![7; len];
+            assert!(is_same(&text, &text) && !is_same(&text, &vec![7; len + 1]));
+            for at in 0..len {
+                let mut other = text.clone();
+                other[at] = 8;
+                assert!(!is_same(&text, &other), "{at} of {len}");
+            }
+        }
     }
 }

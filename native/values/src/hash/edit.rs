@@ -3,7 +3,7 @@
 use ferric_engine::{Malformed, Meta};
 use smallvec::SmallVec;
 
-use super::{EXPIRING, Field, FormView, HASHTABLE, Hash, Live, Object, op, paged};
+use super::{EXPIRING, Field, FormView, HASHTABLE, Hash, Live, Object, op, packed, paged};
 use crate::pending_edits::PendingEdits;
 use crate::short_bytes::ShortBytes;
 use crate::thresholds::Thresholds;
@@ -241,12 +241,13 @@ impl<'h, 'a> Edit<'h, 'a> {
 
     /// The change that creates the hash.
     fn created(&self, meta: Meta) -> Result<ValueChange, Malformed> {
-        let mut hash = Hash::with_capacity(self.delta.as_slice().len());
-        hash.apply(self.delta.as_slice())?;
-        Ok(match hash.into_short_image() {
-            Ok(image) => ValueChange::put_image(meta, image),
-            Err(hash) => ValueChange::put_as(&hash, meta),
-        })
+        let delta = self.delta.as_slice();
+        if let Some(image) = packed::image_of_new(delta, self.len, self.expiring > 0)? {
+            return Ok(ValueChange::put_encoded::<Hash>(meta, image));
+        }
+        let mut hash = Hash::default();
+        hash.apply(delta)?;
+        Ok(ValueChange::put_as(&hash, meta))
     }
 
     /// An expired field of a large hash that stays stored unless it is overwritten.

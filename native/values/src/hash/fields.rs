@@ -7,7 +7,7 @@ use super::order::{MAX_ORDERED, Ranks};
 use super::packed::{self, MAX_NUMBERS, Packed};
 use crate::short_bytes::ShortBytes;
 use crate::stream::{Id, Runs};
-use crate::table::Table;
+use crate::table::{Loader, Table};
 
 /// A payload is a byte with these flags, the rank in 2 bytes and the expiry in 8 if the flags say
 /// so, and the value.
@@ -45,6 +45,19 @@ fn read(payload: &[u8]) -> Field<'_> {
     }
 }
 
+#[inline(always)]
+fn write(payload: &mut ShortBytes, field: Field<'_>, rank: Option<u16>) {
+    let expires = field.expiry_ms != 0;
+    payload.push(u8::from(rank.is_some()) * RANKED + u8::from(expires) * EXPIRES);
+    if let Some(rank) = rank {
+        payload.extend(&rank.to_le_bytes());
+    }
+    if expires {
+        payload.extend(&field.expiry_ms.to_le_bytes());
+    }
+    payload.extend(field.value);
+}
+
 fn rank_of(payload: &[u8]) -> Option<u16> {
     match *payload {
         [flags, low, high, ..] if flags & RANKED != 0 => Some(u16::from_le_bytes([low, high])),
@@ -58,15 +71,22 @@ impl Fields {
     /// # Errors
     /// A name occurs twice.
     pub(super) fn of(image: Packed<'_>) -> Result<Fields, Malformed> {
-        let mut fields = Fields::default();
-        if image.len() > MAX_ORDERED {
-            fields.ranks = Ranks::starting_at(image.len());
+        let is_ranked = image.len() <= MAX_ORDERED;
+        let mut loader = Loader::new(image.entries().map(|(name, field)| {
+            let head = 1 + 2 * usize::from(is_ranked) + 8 * usize::from(field.expiry_ms != 0);
+            (name, head + field.value.len())
+        }));
+        let mut deadlines = Runs::default();
+        let mut payload = ShortBytes::default();
+        for (rank, (name, field)) in image.entries().enumerate() {
+            payload.clear();
+            write(&mut payload, field, is_ranked.then_some(rank as u16));
+            loader.add(name, payload.as_slice())?;
+            if field.expiry_ms != 0 {
+                deadlines.insert(deadline(field.expiry_ms, name));
+            }
         }
-        for (name, field) in image.entries() {
-            let rank = fields.ranks.take(fields.len());
-            fields.store(name, field, rank);
-        }
-        if fields.len() == image.len() { Ok(fields) } else { Err(Malformed) }
+        Ok(Fields { table: loader.finish(), deadlines, ranks: Ranks::starting_at(image.len()) })
     }
 
     /// Number of fields, including expired ones.
@@ -145,22 +165,11 @@ impl Fields {
             Some(Some(old)) => rank_of(old),
             Some(None) => self.ranks.take(self.table.len()),
         };
-        self.store(name, field, rank);
-    }
-
-    /// Stores a field whose earlier deadline, if any, has been removed.
-    #[inline]
-    fn store(&mut self, name: &[u8], field: Field<'_>, rank: Option<u16>) {
-        let (mut payload, expires) = (ShortBytes::default(), field.expiry_ms != 0);
-        payload.push(u8::from(rank.is_some()) * RANKED + u8::from(expires) * EXPIRES);
-        if let Some(rank) = rank {
-            payload.extend(&rank.to_le_bytes());
-        }
-        if expires {
-            payload.extend(&field.expiry_ms.to_le_bytes());
+        if field.expiry_ms != 0 {
             self.deadlines.insert(deadline(field.expiry_ms, name));
         }
-        payload.extend(field.value);
+        let mut payload = ShortBytes::default();
+        write(&mut payload, field, rank);
         self.table.insert(name, payload.as_slice());
     }
 
@@ -217,9 +226,10 @@ impl Fields {
 /// The names and payloads of a table in the order of their ranks, if they have ranks.
 fn by_rank(table: &Table, ranks: Ranks) -> Option<impl Iterator<Item = (&[u8], &[u8])>> {
     let mut sorted = vec![None; ranks.end()?];
-    for entry in table.iter() {
+    table.iter().try_for_each(|entry| {
         sorted[usize::from(rank_of(entry.1)?)] = Some(entry);
-    }
+        Some(())
+    })?;
     Some(sorted.into_iter().flatten())
 }
 

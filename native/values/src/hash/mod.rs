@@ -126,11 +126,6 @@ impl<'a> View<'a> {
 }
 
 impl Hash {
-    /// An empty hash with capacity for `bytes` bytes of fields.
-    fn with_capacity(bytes: usize) -> Hash {
-        Hash { form: Form::Packed(Draft::with_capacity(bytes.min(MAX_PACKED))) }
-    }
-
     /// Gives a field a value and an expiry (0: none).
     pub fn set(&mut self, name: &[u8], field: Field<'_>) {
         match &mut self.form {
@@ -143,15 +138,6 @@ impl Hash {
                     self.form = Form::Table(fields);
                 }
             }
-        }
-    }
-
-    /// The image, or the hash itself if it is too large to be stored as an image.
-    #[inline]
-    fn into_short_image(self) -> Result<Vec<u8>, Hash> {
-        match self.form {
-            Form::Packed(packed) => Ok(packed.into_image()),
-            form @ Form::Table(_) => Err(Hash { form }),
         }
     }
 }

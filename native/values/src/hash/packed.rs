@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use ferric_engine::Malformed;
 
-use super::{Field, Target};
+use super::{Field, Target, op};
 use crate::wire::{self, Reader, put_bytes, put_number};
 
 /// Maximum bytes for a field's three numbers: name length, value length and expiry.
@@ -43,6 +43,26 @@ pub(super) fn write_header(out: &mut Vec<u8>, len: usize, expiring: bool) {
     put_number(out, (len as u64) << 1 | u64::from(expiring));
 }
 
+/// The image of the hash of `len` fields that a delta creates, without a search for any of them.
+/// `None` if the delta names a field twice.
+pub(super) fn image_of_new(
+    delta: &[u8],
+    len: usize,
+    expiring: bool,
+) -> Result<Option<Vec<u8>>, Malformed> {
+    let mut image = Vec::with_capacity(delta.len() + wire::MAX_NUMBER);
+    write_header(&mut image, len, expiring);
+    let mut reader = Reader::new(delta);
+    for _ in 0..len {
+        let operation @ (op::SET | op::SET_EXPIRING) = reader.byte()? else { return Ok(None) };
+        let name = reader.bytes()?;
+        let value = reader.bytes()?;
+        let expiry_ms = if operation == op::SET { 0 } else { reader.number()? };
+        write(&mut image, name, Field { value, expiry_ms });
+    }
+    Ok(reader.is_empty().then_some(image))
+}
+
 impl<'a> Packed<'a> {
     /// The hash with this image.
     #[inline]
@@ -72,7 +92,7 @@ impl<'a> Packed<'a> {
 
     /// Names and fields.
     #[inline]
-    pub(super) fn entries(self) -> impl Iterator<Item = (&'a [u8], Field<'a>)> + use<'a> {
+    pub(super) fn entries(self) -> impl Iterator<Item = (&'a [u8], Field<'a>)> + Clone + use<'a> {
         let mut reader = Reader::new(self.entries);
         std::iter::from_fn(move || read(&mut reader).ok())
     }
@@ -93,7 +113,7 @@ impl<'a> Packed<'a> {
             let found = reader.take(head >> 1).ok()?;
             let expiry_ms = if head & 1 == 1 { reader.number().ok()? } else { 0 };
             let value = reader.bytes().ok()?;
-            if found == name {
+            if wire::is_same(found, name) {
                 let end = self.entries.len() - reader.rest().len();
                 return Some((start..end, Field { value, expiry_ms }));
             }
@@ -124,13 +144,6 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    /// An empty hash with capacity for `bytes` bytes of fields.
-    pub(super) fn with_capacity(bytes: usize) -> Draft {
-        let mut image = Vec::with_capacity(bytes + MAX_NUMBERS);
-        write_header(&mut image, 0, false);
-        Draft { start: image.len(), image, ..Draft::default() }
-    }
-
     /// Copies an image, with spare capacity for `more` bytes.
     #[inline(always)]
     pub(super) fn of(image: &[u8], more: usize) -> Draft {

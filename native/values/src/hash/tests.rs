@@ -270,3 +270,27 @@ fn a_hash_that_outgrows_its_order_keeps_its_fields() {
     all.sort();
     assert_eq!(found, all);
 }
+
+proptest! {
+    #[test]
+    fn a_new_hash_has_the_last_value_of_each_field_at_its_first_place(
+        sets in prop::collection::vec((0..60u8, 0..300usize, any::<bool>()), 1..15),
+    ) {
+        let mut edit = Edit::new(None, NOW, sets.len());
+        let mut expected: Vec<(&[u8], Field<'_>)> = Vec::new();
+        for (name, len, expires) in &sets {
+            let name = std::slice::from_ref(name);
+            let field = Field { value: &[7; 300][..*len], expiry_ms: u64::from(*expires) * NOW };
+            edit.set(name, field.value, field.expiry_ms);
+            match expected.iter_mut().find(|old| old.0 == name) {
+                Some(old) => old.1 = field,
+                None => expected.push((name, field)),
+            }
+        }
+        let Ok(Some(ValueChange::Put { image, .. })) = edit.finish() else { panic!("no image") };
+        let hash = Hash::decode(&image).expect("valid");
+        let mut found = Vec::new();
+        hash.view().live(NOW).for_each(|name, field| found.push((name, field)));
+        prop_assert_eq!(found, expected);
+    }
+}

@@ -11,7 +11,8 @@ use smallvec::SmallVec;
 
 use super::bound::{Bound, order};
 use super::score;
-use crate::wire::{Reader, bytes_len, number_len, put_bytes, put_number};
+use crate::table::are_distinct;
+use crate::wire::{Reader, bytes_len, is_same, number_len, put_bytes, put_number};
 
 /// Entries that are read in place.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +48,7 @@ impl<'a> Packed<'a> {
     /// Score and rank of a member.
     #[inline]
     pub fn find(self, member: &[u8]) -> Option<(usize, f64)> {
-        let mut found = self.iter().enumerate().filter(|(_, (_, other))| *other == member);
+        let mut found = self.iter().enumerate().filter(|(_, (_, other))| is_same(other, member));
         found.next().map(|(rank, (score, _))| (rank, score))
     }
 
@@ -163,10 +164,8 @@ impl PackedSet {
     /// # Errors
     /// The image is malformed.
     pub fn decode(image: &[u8]) -> Result<PackedSet, Malformed> {
-        let mut members = Vec::new();
-        read_image(image, |(_, member)| members.push(member))?;
-        members.sort_unstable();
-        if members.windows(2).any(|pair| pair[0] == pair[1]) {
+        let len = read_image(image, |_| ())?;
+        if !are_distinct(len, Packed::of_image(image).iter().map(|(_, member)| member)) {
             return Err(Malformed);
         }
         Ok(PackedSet::of_image(image))
@@ -204,10 +203,13 @@ impl PackedSet {
         let mut start = 0;
         while let Some(entry) = entries.next() {
             let end = entries.offset();
-            if entry.1 == member {
+            if is_same(entry.1, member) {
                 old = Some(start..end);
             } else if place == self.entries.len() && order(entry, (score, member)).is_gt() {
                 place = start;
+            }
+            if old.is_some() && place < self.entries.len() {
+                break;
             }
             start = end;
         }

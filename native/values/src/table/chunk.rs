@@ -26,9 +26,9 @@ const MAX_INLINE: usize = 512;
 /// The weight of an entry outside the buffer, in bytes.
 const OUTSIDE_WEIGHT: usize = 64;
 
-/// Overhead of a chunk beyond its buffer, in bytes: this structure, two reference counts and the
+/// Overhead of a chunk beyond its buffer, in bytes: this structure, a reference count and the
 /// allocator's header.
-const FIXED_BYTES: usize = size_of::<Chunk>() + 24;
+const FIXED_BYTES: usize = size_of::<Chunk>() + 16;
 
 /// The largest buffer whose offsets take 2 bytes.
 const MAX_NARROW: usize = 1 << 16;
@@ -36,22 +36,73 @@ const MAX_NARROW: usize = 1 << 16;
 /// An entry's weight, by which chunk sizes are balanced: approximately its size in bytes.
 #[inline]
 pub(super) fn weight(key: &[u8], payload: &[u8]) -> usize {
+    weight_and_bytes(key.len(), payload.len()).0
+}
+
+/// The weight of an entry with a key and a payload of these lengths, and its bytes in the buffer.
+#[inline]
+pub(super) fn weight_and_bytes(key: usize, payload: usize) -> (usize, usize) {
     const SLOT: usize = 3;
-    match key.len() + payload.len() {
-        0..=MAX_INLINE => Head::inline(key, payload).len + key.len() + payload.len() + SLOT,
-        _ => OUTSIDE_WEIGHT,
+    if key + payload > MAX_INLINE {
+        return (OUTSIDE_WEIGHT, Head::outside(0).len);
     }
+    let long_numbers = usize::from(2 * (key + 1) >= 0x80) + usize::from(payload >= 0x80);
+    let bytes = 1 + usize::from(payload > 0) + long_numbers + key + payload;
+    (bytes + SLOT, bytes)
+}
+
+/// Unlike the standard one, it is found to be unshared without an atomic write.
+type Buffer = triomphe::Arc<[u8]>;
+
+/// Mutable access to a buffer, which is copied first if it is shared.
+#[inline]
+fn unshared(buffer: &mut Buffer) -> &mut [u8] {
+    if !buffer.is_unique() {
+        *buffer = Buffer::from(&buffer[..]);
+    }
+    Buffer::get_mut(buffer).expect("it is not shared")
+}
+
+/// The index of the key that has this rank in an order that depends only on which keys there are.
+pub(crate) fn nth_by_hash<'k>(
+    tags: &[u8],
+    mut rank: usize,
+    key: impl Fn(usize) -> &'k [u8],
+) -> usize {
+    let mut counts = [0u32; 256];
+    for &tag in tags {
+        counts[usize::from(tag)] += 1;
+    }
+    let mut tag = 0;
+    for group in counts.as_chunks::<16>().0 {
+        let Some(rest) = rank.checked_sub(group.iter().sum::<u32>() as usize) else { break };
+        rank = rest;
+        tag += 16;
+    }
+    while let Some(rest) = rank.checked_sub(counts[usize::from(tag)] as usize) {
+        rank = rest;
+        tag += 1;
+    }
+    let mut same: SmallVec<[usize; 8]> = memchr::memchr_iter(tag, tags).collect();
+    same.sort_unstable_by_key(|&at| (Hash::of(key(at)), key(at)));
+    same[rank]
 }
 
 /// A chunk. Its buffer is shared with clones, copy on write.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(super) struct Chunk {
-    buffer: Arc<[u8]>,
+    buffer: Buffer,
     len: u32,
     slots: u32,
     /// Where the entries end.
     end: u32,
     outside: Option<Arc<Outside>>,
+}
+
+impl Default for Chunk {
+    fn default() -> Chunk {
+        Chunk::with_capacity(0, 0)
+    }
 }
 
 /// The entries of a chunk that are outside of its buffer.
@@ -115,7 +166,7 @@ struct Head {
 }
 
 impl Head {
-    #[inline]
+    #[inline(always)]
     fn inline(key: &[u8], payload: &[u8]) -> Head {
         let mut head = Head::default();
         head.put((key.len() + 1) << 1 | usize::from(!payload.is_empty()));
@@ -221,12 +272,12 @@ impl Offsets<'_> {
 
 impl Chunk {
     /// An empty chunk with capacity for `slots` entries and `bytes` bytes.
-    fn with_capacity(slots: usize, bytes: usize) -> Chunk {
+    pub(super) fn with_capacity(slots: usize, bytes: usize) -> Chunk {
         let narrow = slots * 3 + bytes;
         let len = if narrow <= MAX_NARROW { narrow } else { slots * 5 + bytes };
-        // Allocators provide multiples of 16 bytes, less 8 for their header. The reference counts
-        // take 16.
-        let len = (len + 8).next_multiple_of(16) - 8;
+        // Allocators provide multiples of 16 bytes, less 8 for their header. The reference count
+        // takes 8.
+        let len = len.next_multiple_of(16);
         let end = slots * (1 + width(len));
         Chunk {
             buffer: std::iter::repeat_n(0, len).collect(),
@@ -258,7 +309,7 @@ impl Chunk {
     pub(super) fn find(&self, tag: u8, key: &[u8]) -> Option<(usize, &[u8])> {
         memchr::memchr_iter(tag, &self.buffer[..self.len()]).find_map(|at| {
             let (found, payload) = self.entry(at);
-            (found == key).then_some((at, payload))
+            wire::is_same(found, key).then_some((at, payload))
         })
     }
 
@@ -271,7 +322,7 @@ impl Chunk {
     /// Prefetches the entries with this tag or, if there is none, the space for a new one.
     #[inline]
     pub(super) fn prefetch_entries(&self, tag: u8) {
-        let (start, mut is_new) = (self.buffer.as_ptr(), true);
+        let (start, mut is_new) = (self.buffer[..].as_ptr(), true);
         for at in memchr::memchr_iter(tag, &self.buffer[..self.len()]) {
             prefetch(start.wrapping_add(self.offset(at)));
             is_new = false;
@@ -282,7 +333,7 @@ impl Chunk {
     }
 
     /// The key and the payload of an entry.
-    #[inline]
+    #[inline(always)]
     pub(super) fn entry(&self, at: usize) -> (&[u8], &[u8]) {
         // Most entries are inline and have lengths of one byte.
         match self.buffer[self.offset(at)..] {
@@ -316,16 +367,7 @@ impl Chunk {
 
     /// The entry of this rank in an order that depends only on which entries there are.
     pub(super) fn nth(&self, rank: usize) -> usize {
-        let tags = &self.buffer[..self.len()];
-        let mut sorted: SmallVec<[u8; 256]> = SmallVec::from_slice(tags);
-        let tag = *sorted.select_nth_unstable(rank).1;
-        let rank = rank - tags.iter().filter(|&&other| other < tag).count();
-        let mut same: SmallVec<[usize; 8]> = memchr::memchr_iter(tag, tags).collect();
-        if same.len() > 1 {
-            let order = |&at: &usize| (Hash::of(self.entry(at).0), self.entry(at).0);
-            same.sort_unstable_by(|a, b| order(a).cmp(&order(b)));
-        }
-        same[rank]
+        nth_by_hash(&self.buffer[..self.len()], rank, |at| self.entry(at).0)
     }
 
     /// Adds an entry, whose key must not be here yet.
@@ -340,14 +382,14 @@ impl Chunk {
     /// The buffer offset of a payload that this chunk has returned; `None` if it is outside.
     #[inline]
     pub(super) fn offset_of(&self, payload: &[u8]) -> Option<usize> {
-        let offset = payload.as_ptr().addr().wrapping_sub(self.buffer.as_ptr().addr());
+        let offset = payload.as_ptr().addr().wrapping_sub(self.buffer[..].as_ptr().addr());
         (offset < self.buffer.len()).then_some(offset)
     }
 
     /// Replaces the payload at `offset` by one of the same length.
     #[inline]
     pub(super) fn overwrite(&mut self, offset: usize, payload: &[u8]) {
-        Arc::make_mut(&mut self.buffer)[offset..][..payload.len()].copy_from_slice(payload);
+        unshared(&mut self.buffer)[offset..][..payload.len()].copy_from_slice(payload);
     }
 
     /// Mutable access to an entry's payload. Copies the storage first if it is shared.
@@ -355,7 +397,7 @@ impl Chunk {
         match self.body(at) {
             (Body::Inline { payload, .. }, len) => {
                 let (end, len) = (self.offset(at) + len, payload.len());
-                &mut Arc::make_mut(&mut self.buffer)[end - len..end]
+                &mut unshared(&mut self.buffer)[end - len..end]
             }
             (Body::Outside(at), _) => {
                 let block = self.outside_mut().blocks[at].as_mut();
@@ -396,7 +438,7 @@ impl Chunk {
             self.outside_mut().replace(block, None);
         }
         let (offset, last, end) = (self.offset(at), self.len() - 1, self.end as usize);
-        let buffer = Arc::make_mut(&mut self.buffer);
+        let buffer = unshared(&mut self.buffer);
         buffer.copy_within(offset + len..end, offset);
         buffer[at] = buffer[last];
         let mut offsets = Offsets::of(buffer, self.slots as usize);
@@ -453,7 +495,7 @@ impl Chunk {
             self.reallocate(entries + 1, spare);
         }
         let (at, mut end) = (self.len(), self.end as usize);
-        let buffer = Arc::make_mut(&mut self.buffer);
+        let buffer = unshared(&mut self.buffer);
         buffer[at] = tag;
         Offsets::of(buffer, self.slots as usize).set(at, end);
         for part in parts {
@@ -474,12 +516,21 @@ impl Chunk {
         let used = self.used();
         let mut new = Chunk::with_capacity(self.len() + entries, used + bytes);
         let (from, to) = (self.end as usize - used, new.end as usize);
-        let buffer = Arc::make_mut(&mut new.buffer);
+        let buffer = unshared(&mut new.buffer);
         buffer[..self.len()].copy_from_slice(&self.buffer[..self.len()]);
         buffer[to..to + used].copy_from_slice(&self.buffer[from..from + used]);
-        let mut offsets = Offsets::of(buffer, new.slots as usize);
-        for at in 0..self.len() {
-            offsets.set(at, self.offset(at) - from + to);
+        match Offsets::of(buffer, new.slots as usize) {
+            // The usual case, in a form that the compiler vectorises.
+            Offsets::Narrow(offsets) if self.buffer.len() <= MAX_NARROW => {
+                let old = self.buffer[self.slots as usize..][..2 * self.len()].as_chunks().0;
+                let shift = to.wrapping_sub(from) as u16;
+                for (new, old) in offsets.iter_mut().zip(old) {
+                    *new = u16::from_le_bytes(*old).wrapping_add(shift).to_le_bytes();
+                }
+            }
+            mut offsets => {
+                (0..self.len()).for_each(|at| offsets.set(at, self.offset(at) - from + to));
+            }
         }
         (new.len, new.end) = (self.len, (to + used) as u32);
         new.outside = self.outside.take();

@@ -2,6 +2,7 @@
 //!
 //! XXH3 with a secret [seed], so that an attacker cannot prepare keys that all fall into one chunk.
 
+use std::collections::HashSet;
 use std::hash::{BuildHasher, Hasher};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -27,6 +28,15 @@ impl Hash {
         (self.0 >> 56) as u8
     }
 
+    /// The index of its chunk: its low bits, with one more bit if the chunk has already been split
+    /// in this round.
+    #[inline]
+    pub(super) fn chunk_among(self, chunks: usize) -> usize {
+        let level = chunks.ilog2();
+        let wide = self.0 as usize & ((2 << level) - 1);
+        if wide < chunks { wide } else { wide & ((1 << level) - 1) }
+    }
+
     /// The position in scan order. The low bits come first, so that the keys of a chunk are
     /// adjacent however many bits select chunks.
     pub(super) fn position(self) -> u64 {
@@ -43,27 +53,37 @@ impl Hash {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Keyed;
 
+/// Whether none of `len` names occurs twice.
+pub fn are_distinct<'n>(len: usize, mut names: impl Iterator<Item = &'n [u8]>) -> bool {
+    let mut seen = HashSet::with_capacity_and_hasher(len, Keyed);
+    names.all(|name| seen.insert(name))
+}
+
 /// The hash state.
 pub struct KeyedHasher(u64);
 
 impl BuildHasher for Keyed {
     type Hasher = KeyedHasher;
 
+    #[inline]
     fn build_hasher(&self) -> KeyedHasher {
         KeyedHasher(seed::get())
     }
 }
 
 impl Hasher for KeyedHasher {
+    #[inline]
     fn write(&mut self, bytes: &[u8]) {
         self.0 = xxh3_64_with_seed(bytes, self.0);
     }
 
     /// Only used for length prefixes, on which the hash of the bytes depends anyway.
+    #[inline]
     fn write_usize(&mut self, number: usize) {
         self.0 ^= number as u64;
     }
 
+    #[inline]
     fn finish(&self) -> u64 {
         self.0
     }

@@ -15,18 +15,20 @@
 
 mod chunk;
 mod hash;
+mod loader;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
-
 use ferric_engine::{Upcoming, prefetch};
 use smallvec::SmallVec;
+use triomphe::Arc;
 
 use chunk::{Chunk, weight};
 use hash::{Hash, POSITION_BITS};
 
-pub use hash::Keyed;
+pub(crate) use chunk::nth_by_hash;
+pub use hash::{Keyed, are_distinct};
+pub(crate) use loader::Loader;
 
 use super::rng::SampleRng;
 
@@ -217,6 +219,11 @@ impl Table {
         (hash.tag(), hash)
     }
 
+    /// A key's tag, for [`nth_by_hash`].
+    pub(crate) fn tag(key: &[u8]) -> u8 {
+        Hash::of(key).tag()
+    }
+
     /// A uniformly random entry; `None` if there is none.
     ///
     /// Uses rejection sampling: draws a chunk and a rank below a bound until the chunk has that
@@ -267,6 +274,23 @@ impl Table {
         0
     }
 
+    /// Like [`Table::scan`] of the keys of a table that does not change between the calls. It needs
+    /// neither hashes nor sorting.
+    pub(crate) fn walk(&self, cursor: u64, mut count: usize, visit: &mut dyn FnMut(&[u8])) -> u64 {
+        let mut start = cursor as u32 as usize;
+        for index in (cursor >> u32::BITS) as usize..self.chunks {
+            let chunk = self.chunk(index);
+            let end = chunk.len().min(start + count);
+            (start..end).for_each(|at| visit(chunk.entry(at).0));
+            if end < chunk.len() {
+                return (index as u64) << u32::BITS | end as u64;
+            }
+            count -= end - start;
+            start = 0;
+        }
+        0
+    }
+
     /// A key's position in scan order.
     pub fn position(key: &[u8]) -> u64 {
         Hash::of(key).position()
@@ -280,13 +304,9 @@ impl Table {
         (self.chunk(index), (position / span + 1) * span)
     }
 
-    /// The index of the chunk for a hash: its low bits, with one more bit if the chunk has already
-    /// been split in this round.
     #[inline]
     fn index(&self, hash: Hash) -> usize {
-        let level = self.chunks.ilog2();
-        let wide = hash.0 as usize & ((2 << level) - 1);
-        if wide < self.chunks { wide } else { wide & ((1 << level) - 1) }
+        hash.chunk_among(self.chunks)
     }
 
     #[inline]
@@ -361,17 +381,20 @@ pub fn scan_list<E: Copy>(
     left: &mut usize,
     visit: &mut dyn FnMut(E),
 ) -> Option<u64> {
-    let mut found: Vec<(u64, E)> = entries.filter(|(at, _)| *at >= cursor).collect();
-    found.sort_unstable_by_key(|(at, _)| *at);
-    let mut last = None;
-    for (at, entry) in found {
+    let mut found: Vec<(u64, E)> = Vec::with_capacity(entries.size_hint().0);
+    found.extend(entries.filter(|(at, _)| *at >= cursor));
+    let position = |(at, _): &(u64, E)| *at;
+    let mut next = None;
+    if *left < found.len() {
         // Those that share a position are visited together.
-        if *left == 0 && last != Some(at) {
-            return Some(at);
-        }
-        visit(entry);
-        *left = left.saturating_sub(1);
-        last = Some(at);
+        let last = found.select_nth_unstable_by_key(left.saturating_sub(1), position).1.0;
+        next = found.iter().map(position).filter(|at| *at > last).min();
+        found.retain(|(at, _)| *at <= last);
     }
-    None
+    found.sort_unstable_by_key(position);
+    *left = left.saturating_sub(found.len());
+    for (_, entry) in found {
+        visit(entry);
+    }
+    next
 }

@@ -209,3 +209,51 @@ fn which_entry_is_drawn_does_not_depend_on_history() {
     };
     assert_eq!(draws(&straight), draws(&winding));
 }
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+
+    #[test]
+    fn a_loaded_table_is_like_one_that_has_grown(
+        lens in proptest::collection::vec(0..600usize, 1..150),
+        step in 1..40usize,
+    ) {
+        let entries: Vec<_> = (0..).map(key).zip(lens).collect();
+        let mut loader = Loader::new(entries.iter().map(|(key, len)| (&key[..], *len)));
+        let mut grown = Table::new();
+        for (key, len) in &entries {
+            prop_assert!(loader.add(key, &vec![1; *len]).is_ok());
+            grown.insert(key, &vec![1; *len]);
+        }
+        prop_assert!(loader.add(&key(0), b"").is_err());
+        let table = loader.finish();
+        check_sums(&table);
+        for index in 0..grown.chunks() {
+            let chunk = table.chunk(index);
+            let by_rank = (0..chunk.len()).map(|rank| chunk.entry(chunk.nth(rank)));
+            prop_assert!(by_rank.eq(grown.ordered_entries_of(index)));
+        }
+        let mut keys = table.iter().map(|(key, _)| key);
+        let mut cursor = 0;
+        for _ in 0..table.len().div_ceil(step) {
+            cursor = table.walk(cursor, step, &mut |key| assert_eq!(Some(key), keys.next()));
+        }
+        prop_assert_eq!((cursor, keys.next()), (0, None));
+    }
+
+    #[test]
+    fn a_scan_of_a_list_takes_the_lowest_positions_with_their_ties(
+        mut positions in proptest::collection::vec(0..20u64, 0..40),
+        cursor in 0..10u64,
+        count in 1..20usize,
+    ) {
+        let mut visited = Vec::new();
+        let entries = positions.iter().map(|&at| (at, at));
+        let next = scan_list(entries, cursor, &mut { count }, &mut |at| visited.push(at));
+        positions.retain(|at| *at >= cursor);
+        positions.sort_unstable();
+        let last = positions.get(count - 1).unwrap_or(&u64::MAX);
+        let (taken, rest) = positions.split_at(positions.partition_point(|at| at <= last));
+        prop_assert_eq!((&visited[..], next), (taken, rest.first().copied()));
+    }
+}
