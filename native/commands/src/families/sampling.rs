@@ -5,6 +5,7 @@ use std::hash::Hash;
 
 use ferric_values::pattern::is_option;
 use ferric_values::rng::SampleRng;
+use ferric_values::table::Keyed;
 
 use crate::arguments::parse_i64_or_fault;
 use crate::context::Args;
@@ -86,8 +87,8 @@ pub trait Population<E> {
     /// Number of elements.
     fn size(&self) -> usize;
 
-    /// Any element, each with the same probability.
-    fn random(&self, rng: &mut SampleRng) -> Option<E>;
+    /// A function that draws any element, each with the same probability.
+    fn draws(&self) -> impl Fn(&mut SampleRng) -> Option<E>;
 
     /// Visits all elements.
     fn for_each(&self, visit: impl FnMut(E));
@@ -147,9 +148,10 @@ pub fn sample_within<E: Copy, U: Population<E>>(
             Ok(())
         }
         Count::Distinct(count) => {
-            let mut drawn = HashSet::with_capacity(count);
+            let mut drawn = HashSet::with_capacity_and_hasher(count, Keyed);
+            let draw = urn.draws();
             while drawn.len() < count {
-                let Some(element) = urn.random(rng) else { break };
+                let Some(element) = draw(rng) else { break };
                 if drawn.insert(U::identity(&element)) {
                     visit(element);
                 }
@@ -175,11 +177,12 @@ fn repeat<E: Copy, U: Population<E>>(
     if count > MAX_SINGLE_DRAWS && urn.size() / 3 < count {
         urn.for_each(|element| all.push(element));
     }
+    let draw = all.is_empty().then(|| urn.draws());
     let mut written = 0;
     for _ in 0..count {
-        let element = match all.len() {
-            0 => urn.random(rng),
-            len => all.get(rng.below(len)).copied(),
+        let element = match &draw {
+            Some(draw) => draw(rng),
+            None => all.get(rng.below(all.len())).copied(),
         };
         let Some(element) = element else { break };
         match visit(element) {
@@ -211,8 +214,8 @@ mod tests {
             self.0
         }
 
-        fn random(&self, rng: &mut SampleRng) -> Option<usize> {
-            (self.0 > 0).then(|| rng.below(self.0))
+        fn draws(&self) -> impl Fn(&mut SampleRng) -> Option<usize> {
+            |rng| (self.0 > 0).then(|| rng.below(self.0))
         }
 
         fn for_each(&self, visit: impl FnMut(usize)) {

@@ -1,19 +1,23 @@
 //! What the unions, intersections and differences of sets and of sorted sets share if no input has
 //! pages. [`super::paged_algebra`] handles the other case.
 
-use std::ops::RangeInclusive;
-
 use ferric_engine::{Key, Locked};
 use smallvec::SmallVec;
 
 use super::paged_algebra::Inputs;
+use super::sorted_sets::entries::Entries;
 use super::sorted_sets::source::Source;
 use crate::fault::{Fault, Outcome};
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, Values};
 
-/// Size range of the batches of members that are looked up in the other inputs. Batches start
-/// small, because only a few members may be needed.
-const BATCH_SIZES: RangeInclusive<usize> = 32..=1024;
+/// Bounds of a batch of members that are looked up in the other inputs. The bytes are checked
+/// after each step.
+const MAX_BATCH_MEMBERS: usize = 8192;
+const MAX_BATCH_BYTES: usize = 1 << 20;
+const MEMBERS_PER_STEP: usize = 1024;
+
+/// Maximum lookups of members on a normal scheduler. One costs about a quarter of that of a key.
+const MAX_LOOKUPS: usize = 4 * MAX_KEYS;
 
 /// One number for each input: its size, or its position.
 pub(super) type PerInput = SmallVec<[usize; 8]>;
@@ -40,10 +44,8 @@ pub(super) fn count_common(
         return inputs.count_common(locked, limit);
     }
     let mut count = 0;
-    Sources { lookup, values: lookup.keep_all(locked, keys)?, keys, lens }.intersection(|_| {
-        count += 1;
-        count < limit
-    })?;
+    let mut sources = Sources { lookup, values: lookup.keep_all(locked, keys)?, keys, lens };
+    sources.intersection(limit, &mut |_| count += 1)?;
     Ok(count)
 }
 
@@ -60,42 +62,79 @@ impl Sources<'_, '_, '_> {
         order
     }
 
-    /// Visits the members that all inputs have, until `visit` returns false.
-    pub(super) fn intersection(&mut self, visit: impl FnMut(&[u8]) -> bool) -> Outcome {
+    /// Visits up to `limit` members that all inputs have.
+    pub(super) fn intersection(&mut self, limit: usize, visit: &mut dyn FnMut(&[u8])) -> Outcome {
         if self.lens.contains(&0) {
             return Ok(());
         }
         let order = self.by_size();
-        self.filter(order[0], &order[1..], true, visit)
+        self.filter(order[0], &order[1..], true, limit, visit)
     }
 
-    /// Visits the members of one input that all `others` have (`wanted`), or that none has, until
-    /// `visit` returns false.
+    /// Visits up to `limit` members of one input that all `others` have (`wanted`), or that none
+    /// has.
     pub(super) fn filter(
         &mut self,
         input: usize,
         others: &[usize],
         wanted: bool,
-        mut visit: impl FnMut(&[u8]) -> bool,
+        mut limit: usize,
+        visit: &mut dyn FnMut(&[u8]),
     ) -> Outcome {
-        let (mut cursor, mut count) = (0, *BATCH_SIZES.start());
-        let (mut lookups, mut bytes) = (0, 0);
-        loop {
-            let mut batch: Vec<SmallVec<[u8; 32]>> = Vec::with_capacity(count);
+        let mut cursor = 0;
+        let mut count = limit;
+        let mut taken = 0;
+        let mut bytes = 0;
+        while limit > 0 && taken < self.lens[input] {
+            count = count.saturating_mul(2).min(MAX_BATCH_MEMBERS).min(self.lens[input] - taken);
+            self.lookup.bound(taken + count, MAX_KEYS)?;
+            self.lookup.bound((taken + count) * others.len(), MAX_LOOKUPS)?;
+            let mut batch = Entries::with_capacity(count);
             let source = self.source(input)?;
-            cursor = source.scan(cursor, count, |member| batch.push(SmallVec::from_slice(member)));
-            count = (count * 2).min(*BATCH_SIZES.end());
-            lookups += batch.len() * (1 + others.len());
-            bytes += batch.iter().map(|member| member.len()).sum::<usize>();
-            self.lookup.bound(lookups, MAX_KEYS)?;
+            loop {
+                let step = MEMBERS_PER_STEP.min(count - batch.count());
+                cursor = source.scan(cursor, step, |member| batch.push(0.0, member));
+                if cursor == 0 || batch.count() >= count || batch.bytes() >= MAX_BATCH_BYTES {
+                    break;
+                }
+            }
+            taken += batch.count();
+            bytes += batch.bytes();
             self.lookup.bound(bytes, MAX_COPY)?;
             for &other in others {
-                let source = self.source(other)?;
-                batch.retain(|member| source.score(member).is_some() == wanted);
+                self.source(other)?.join(&mut batch, |_, found| found.is_some() == wanted);
             }
-            if !batch.iter().all(|member| visit(member)) || cursor == 0 {
-                return Ok(());
-            }
+            batch.iter().take(limit).for_each(|(_, member)| visit(member));
+            limit = if cursor == 0 { 0 } else { limit.saturating_sub(batch.count()) };
         }
+        Ok(())
+    }
+
+    /// The entries of the first input whose members no other has. It takes a time that is linear in
+    /// the sum of all sizes.
+    pub(super) fn difference(&mut self) -> Result<Entries, Fault> {
+        let mut result = Entries::with_capacity(self.lens[0]);
+        self.source(0)?.each(|score, member| result.push(score, member));
+        for input in 1..self.keys.len() {
+            let source = self.source(input)?;
+            if source.len() >= result.count() {
+                source.join(&mut result, |_, found| found.is_none());
+                continue;
+            }
+            // No score is NaN, so that marks an entry for removal.
+            source.each(|_, member| {
+                if let Some((_, score)) = result.find(member) {
+                    *score = f64::NAN;
+                }
+            });
+        }
+        result.retain(|score, _| !score.is_nan());
+        Ok(result)
+    }
+
+    /// Room for a union, which is at least as large as each input.
+    pub(super) fn empty_union(&self) -> Entries {
+        let largest = self.lens.iter().copied().max().unwrap_or(0);
+        Entries::with_capacity(self.lens.iter().sum::<usize>().min(largest + MAX_BATCH_MEMBERS))
     }
 }

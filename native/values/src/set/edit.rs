@@ -2,12 +2,12 @@
 
 use ferric_engine::{Malformed, Meta};
 
-use super::{Collection, HASHTABLE, Object, Set, View, op};
+use super::{Builder, HASHTABLE, Set, op};
 use crate::numbers::parse_i64;
 use crate::pending_edits::PendingEdits;
 use crate::short_bytes::ShortBytes;
 use crate::thresholds::Thresholds;
-use crate::wire::put_bytes;
+use crate::wire::{Reader, put_bytes};
 use crate::{StoredValue, ValueChange};
 
 /// An edit in progress.
@@ -89,9 +89,13 @@ impl<'h, 'a> Edit<'h, 'a> {
                 held.change(meta, self.delta.as_slice(), self.len).map(Some)
             }
             None => {
-                let mut set = Set::default();
-                set.apply(self.delta.as_slice())?;
-                Ok(Some(ValueChange::put(&set, self.flags, 0)))
+                let mut set = Builder::with_max_intset(self.max_intset);
+                // No command both adds to a set and removes from it.
+                Reader::read_all(self.delta.as_slice(), |reader| {
+                    let op::ADD = reader.byte()? else { return Err(Malformed) };
+                    reader.bytes().map(|member| set.add(member))
+                })?;
+                Ok(Some(set.finish(0)))
             }
         }
     }
@@ -110,50 +114,4 @@ pub fn additions<'m>(members: impl Iterator<Item = &'m [u8]>) -> Vec<u8> {
         put_bytes(&mut delta, member);
     }
     delta
-}
-
-/// Builds a set, following Redis's rules for its encoding.
-pub struct Builder {
-    set: Set,
-    flags: u8,
-    max_intset: usize,
-}
-
-impl Builder {
-    /// Begins with an empty set.
-    pub fn new(thresholds: &Thresholds) -> Builder {
-        Builder { set: Set::default(), flags: 0, max_intset: thresholds.set_max_intset.size() }
-    }
-
-    /// Adds a member. False if it is there.
-    pub fn add(&mut self, member: &[u8]) -> bool {
-        let new = self.set.insert(member);
-        if new && (self.set.view().len() > self.max_intset || parse_i64(member).is_none()) {
-            self.flags |= HASHTABLE;
-        }
-        new
-    }
-
-    /// Gives the set the encoding of one that has had too many members for the compact one.
-    pub fn outgrow(&mut self) {
-        self.flags |= HASHTABLE;
-    }
-
-    /// Removes a member, if it is there.
-    pub fn remove(&mut self, member: &[u8]) {
-        self.set.remove(member);
-    }
-
-    /// The set so far.
-    pub fn view(&self) -> View<'_> {
-        self.set.view()
-    }
-
-    /// Replaces the key's value with this set, or deletes the key if the set is empty.
-    pub fn finish(&self, expiry_ms: u64) -> ValueChange {
-        if self.set.view().is_empty() {
-            return ValueChange::Delete;
-        }
-        ValueChange::put(&self.set, self.flags, expiry_ms)
-    }
 }

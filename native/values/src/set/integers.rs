@@ -77,16 +77,14 @@ impl<B: AsRef<[u8]>> Integers<B> {
     /// Binary search: the number's index, or its insertion point.
     #[inline]
     pub(super) fn find(&self, number: i64) -> Result<usize, usize> {
-        let (mut low, mut high) = (0, self.len());
-        while low < high {
-            let middle = (low + high) / 2;
-            match self.get(middle).cmp(&number) {
-                std::cmp::Ordering::Less => low = middle + 1,
-                std::cmp::Ordering::Equal => return Ok(middle),
-                std::cmp::Ordering::Greater => high = middle,
-            }
+        fn search<const WIDTH: usize>(bytes: &[u8], number: i64) -> Result<usize, usize> {
+            bytes.as_chunks::<WIDTH>().0.binary_search_by_key(&number, |other| read(other))
         }
-        Err(low)
+        match self.width {
+            2 => search::<2>(self.bytes(), number),
+            4 => search::<4>(self.bytes(), number),
+            _ => search::<8>(self.bytes(), number),
+        }
     }
 }
 
@@ -108,7 +106,13 @@ impl Integers<Vec<u8>> {
             self.widen(width_of(number));
         }
         let at = at * self.width;
-        self.bytes.splice(at..at, number.to_le_bytes()[..self.width].iter().copied());
+        let end = self.bytes.len();
+        let new = &number.to_le_bytes()[..self.width];
+        self.bytes.extend_from_slice(new);
+        if at < end {
+            self.bytes.copy_within(at..end, at + new.len());
+            self.bytes[at..][..new.len()].copy_from_slice(new);
+        }
         true
     }
 

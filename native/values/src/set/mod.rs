@@ -10,6 +10,7 @@
 //! Numbers and strings are encoded as in [`wire`]. A set uses the integer form until it gets a
 //! non-integer member or more than [`MAX_INTEGERS`] members, and never converts back.
 
+mod build;
 mod decoder;
 mod edit;
 mod integers;
@@ -22,15 +23,16 @@ use std::ops::{ControlFlow, Range};
 
 use ferric_engine::{Image, Malformed, Object, Upcoming};
 
+pub use build::Builder;
 pub use decoder::SetDecoder;
-pub use edit::{Builder, Edit, additions};
+pub use edit::{Edit, additions};
 use integers::Integers;
 use packed::Packed;
 
 use super::collection::{Collection, MAX_PACKED, encode_by_parts};
 use super::keyed::{Elements, Whole};
 use super::rng::SampleRng;
-use super::table::{Table, scan_list};
+use super::table::{Loader, Table, nth_by_hash, scan_list};
 use super::{Kind, wire};
 use crate::numbers::parse_i64;
 
@@ -246,15 +248,45 @@ impl<'a> View<'a> {
             FormView::Integers(integers) => {
                 Some(Member::Integer(integers.get(rng.below(integers.len()))))
             }
-            FormView::Packed(packed) => {
-                // Draw as a table of one chunk does, which uses one number to pick the chunk first.
-                let rank = (rng.bits(), rng.below(packed.len())).1;
-                let mut members: Vec<_> = packed.members().collect();
-                let rank = rank.min(members.len().checked_sub(1)?);
-                members.sort_by_cached_key(|member| (Table::order(member), *member));
-                members.get(rank).map(|text| Member::Text(text))
-            }
+            FormView::Packed(_) => self.draws()(rng),
         }
+    }
+
+    /// [`View::random`] as a function for repeated use.
+    pub fn draws(self) -> impl Fn(&mut SampleRng) -> Option<Member<'a>> {
+        let mut members = Vec::new();
+        if let FormView::Packed(packed) = self.form {
+            members.reserve(packed.len().min(packed.bytes()));
+            members.extend(packed.members());
+        }
+        let tags: Vec<u8> = members.iter().map(|member| Table::tag(member)).collect();
+        move |rng| match self.form {
+            FormView::Packed(_) if members.is_empty() => None,
+            FormView::Packed(_) => {
+                // Draw as a table of one chunk does, which uses one number to pick the chunk first.
+                let rank = (rng.bits(), rng.below(members.len())).1;
+                Some(Member::Text(members[nth_by_hash(&tags, rank, |at| members[at])]))
+            }
+            _ => self.random(rng),
+        }
+    }
+
+    /// Whether [`View::contains`] has to pass all members.
+    pub fn is_unindexed(&self) -> bool {
+        matches!(self.form, FormView::Packed(_))
+    }
+
+    /// A cheaper [`View::scan`] for a set that does not change between the calls.
+    pub fn walk(&self, cursor: u64, count: usize, visit: &mut dyn FnMut(&[u8])) -> u64 {
+        if let FormView::Table(table) = self.form {
+            return table.walk(cursor, count, visit);
+        }
+        let end = self.len().min(cursor as usize + count);
+        self.visit(cursor as usize..end, |member| {
+            visit(member);
+            ControlFlow::Continue(())
+        });
+        if end < self.len() { end as u64 } else { 0 }
     }
 }
 
@@ -443,9 +475,9 @@ impl Collection for Set {
                 if image.len() <= MAX_PACKED {
                     Form::Packed(packed.to_owned())
                 } else {
-                    let mut table = Table::new();
-                    let distinct = packed.members().all(|member| table.insert(member, &[]));
-                    distinct.then_some(Form::Table(table)).ok_or(Malformed)?
+                    let mut loader = Loader::new(packed.members().map(|member| (member, 0)));
+                    packed.members().try_for_each(|member| loader.add(member, &[]))?;
+                    Form::Table(loader.finish())
                 }
             }
             FormView::Table(_) | FormView::Paged(_) => return Err(Malformed),

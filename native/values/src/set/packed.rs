@@ -34,14 +34,14 @@ impl<'a> Packed<&'a [u8]> {
     }
 
     #[inline]
-    pub(super) fn members(self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+    pub(super) fn members(self) -> impl Iterator<Item = &'a [u8]> + Clone + use<'a> {
         let mut reader = Reader::new(self.entries);
         std::iter::from_fn(move || reader.bytes().ok())
     }
 
     #[inline]
     pub(super) fn contains(self, member: &[u8]) -> bool {
-        self.members().any(|other| other == member)
+        self.members().any(|other| wire::is_same(other, member))
     }
 
     pub(super) fn bytes(self) -> usize {
@@ -69,10 +69,15 @@ impl Packed<Vec<u8>> {
     pub(super) fn insert(&mut self, member: &[u8]) -> bool {
         let new = !self.as_ref().contains(member);
         if new {
-            put_bytes(&mut self.entries, member);
-            self.len += 1;
+            self.push(member);
         }
         new
+    }
+
+    /// Adds a member without looking for it.
+    pub(super) fn push(&mut self, member: &[u8]) {
+        put_bytes(&mut self.entries, member);
+        self.len += 1;
     }
 
     /// Removes a member. False if it was not there.
@@ -80,7 +85,7 @@ impl Packed<Vec<u8>> {
         let mut end = 0;
         let found = self.as_ref().members().find_map(|other| {
             end += wire::bytes_len(other);
-            (other == member).then_some(end - wire::bytes_len(other)..end)
+            wire::is_same(other, member).then_some(end - wire::bytes_len(other)..end)
         });
         let Some(range) = found else { return false };
         self.entries.drain(range);

@@ -142,3 +142,30 @@ fn every_member_is_drawn_about_equally_often() {
         assert!(counts.len() == 50 && chi < 49.0 + 60.0, "{chi}");
     }
 }
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+
+    #[test]
+    fn a_built_set_has_its_members_unless_one_is_repeated(
+        integers in prop::sample::select(vec![1, 9, MAX_INTEGERS, MAX_INTEGERS + 1]),
+        others in prop::collection::vec("[0-9a-z]", 0..3),
+    ) {
+        let all = (0..integers).rev().map(|number| number.to_string()).chain(others);
+        let all: Vec<_> = all.map(String::into_bytes).collect();
+        let expected: BTreeSet<_> = all.iter().cloned().collect();
+        let mut builder = Builder::with_max_intset(512);
+        for member in &all {
+            builder.add(member);
+        }
+        let built = builder.into_checked_image();
+        prop_assert_eq!(built.is_ok(), expected.len() == all.len());
+        if let Ok((flags, image)) = built {
+            let set = Set::decode(&image).expect("valid");
+            prop_assert_eq!(set.view().len(), all.len());
+            prop_assert!(all.iter().all(|member| set.view().contains(member)));
+            let is_intset = all.len() <= 512 && all.iter().all(|it| it[0].is_ascii_digit());
+            prop_assert_eq!(flags == 0, is_intset);
+        }
+    }
+}

@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::ops::{ControlFlow, Range};
 
+use ferric_engine::Upcoming;
+
 use super::bound::{Bound, Limit};
 use super::packed::{Entry, Packed};
 use super::paged;
@@ -104,6 +106,25 @@ impl<'a> View<'a> {
             View::Tree(tree) => tree.score(member),
             View::Paged(members) => members.find(member, paged::decode),
         }
+    }
+
+    /// The scores of several members. Their cache misses overlap, as do the reads of their pages.
+    pub fn scores(self, members: &[&[u8]]) -> Vec<Option<f64>> {
+        /// A smaller tree is likely to be in the processor's caches.
+        const MIN_PREFETCHED_MEMBERS: usize = 16 << 10;
+        if let View::Paged(root) = self {
+            root.prefetch(&mut members.iter().copied());
+        }
+        let mut scores = Vec::with_capacity(members.len());
+        for members in members.chunks(Upcoming::WINDOW) {
+            if let View::Tree(tree) = self
+                && tree.len() >= MIN_PREFETCHED_MEMBERS
+            {
+                tree.prefetch(members.iter().copied());
+            }
+            scores.extend(members.iter().map(|member| self.score(member)));
+        }
+        scores
     }
 
     /// A member's rank, from 0, and score.

@@ -7,6 +7,7 @@ use ferric_rdb::{
 };
 use ferric_values::hash::{self, Field};
 use ferric_values::sorted::{self, SortedSet};
+use ferric_values::table::are_distinct;
 use ferric_values::thresholds::Thresholds;
 use ferric_values::wire::put_bytes;
 use ferric_values::{Collection, Kind, ValueChange, list, set, string};
@@ -108,10 +109,10 @@ impl<'t> Builder<'t> {
             Value::Stream(builder) => (Kind::Stream, builder.finish().encode(), 0, 0),
             _ if is_empty => return Err(EMPTY),
             Value::List(elements) => (Kind::List, list::image_of(self.len, &elements), 0, 0),
-            Value::Set(builder) => match builder.finish(0) {
-                ValueChange::Put { meta, image, .. } => (Kind::Set, image, 0, meta.flags),
-                _ => return Err(EMPTY),
-            },
+            Value::Set(builder) => {
+                let (flags, image) = builder.into_checked_image().map_err(|_| DUPLICATE)?;
+                (Kind::Set, image, 0, flags)
+            }
             Value::Hash(fields) => {
                 let built = fields.finish().map_err(|_| DUPLICATE)?;
                 let expiring = if built.expiring { hash::EXPIRING } else { 0 };
@@ -181,11 +182,9 @@ impl Members {
         });
         let mut entries: Vec<(f64, &[u8])> = entries.collect();
         // A larger set detects duplicates itself.
-        if entries.len() <= MAX_UNINDEXED_MEMBERS {
-            entries.sort_unstable_by_key(|(_, member)| *member);
-            if entries.windows(2).any(|two| two[0].1 == two[1].1) {
-                return Err(DUPLICATE);
-            }
+        let members = entries.iter().map(|(_, member)| *member);
+        if entries.len() <= MAX_UNINDEXED_MEMBERS && !are_distinct(entries.len(), members) {
+            return Err(DUPLICATE);
         }
         entries.sort_unstable_by(|a, b| sorted::order(*a, *b));
         SortedSet::from_entries(&entries).map_err(|_| DUPLICATE)
@@ -221,9 +220,7 @@ impl Sink for Builder<'_> {
 
     fn member(&mut self, member: &[u8]) -> Result<(), Error> {
         let Value::Set(set) = &mut self.value else { return Err(EMPTY) };
-        if !set.add(member) {
-            return Err(DUPLICATE);
-        }
+        set.add(member);
         self.count(member.len());
         Ok(())
     }

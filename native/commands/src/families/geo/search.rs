@@ -16,8 +16,9 @@ use super::polygon::Polygon;
 use super::shape::Centre;
 use crate::RedisVersion;
 use crate::context::{Args, Context};
+use crate::families::sorted_sets::entries::Entries;
 use crate::families::sorted_sets::limits::Limits;
-use crate::families::sorted_sets::store::{Entries, replace};
+use crate::families::sorted_sets::store::replace;
 use crate::fault::{Fault, Outcome};
 use crate::stored::{
     Lookup, MAX_COPY, MAX_KEYS, RESULT_TOO_LARGE, charge_copies, max_result_bytes,

@@ -193,8 +193,8 @@ impl<'a> Population<(&'a [u8], Field<'a>)> for Live<'a> {
         Live::len(self)
     }
 
-    fn random(&self, rng: &mut SampleRng) -> Option<(&'a [u8], Field<'a>)> {
-        Live::random(self, rng)
+    fn draws(&self) -> impl Fn(&mut SampleRng) -> Option<(&'a [u8], Field<'a>)> {
+        |rng| Live::random(self, rng)
     }
 
     fn for_each(&self, mut visit: impl FnMut((&'a [u8], Field<'a>))) {

@@ -2,9 +2,9 @@
 
 use ferric_engine::{Keep, Key, Locked};
 use ferric_values::Kind;
+use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 use ferric_values::set::{Builder, HASHTABLE, Set};
-use ferric_values::table::Table;
 use ferric_values::thresholds::Thresholds;
 
 use crate::arguments::parse_at_least;
@@ -16,8 +16,8 @@ use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, Values, charge_copies, clear, commit_as};
 
-/// Memory of a member in a table, apart from its bytes.
-const SEEN_ENTRY_BYTES: usize = 24;
+/// Memory of a member of a union, apart from its bytes.
+const SEEN_ENTRY_BYTES: usize = 40;
 
 /// `SINTER key [key ...]`
 pub fn sinter(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
@@ -102,26 +102,11 @@ fn reply(ctx: &mut Context<'_, '_>, operation: Operation, argv: Args<'_>) -> Out
     let mut write = |member: &[u8]| {
         ctx.reply.bulk(member);
         count += 1;
-        true
     };
     match operation {
-        Operation::Intersection => sources.intersection(&mut write)?,
-        Operation::Union => {
-            let mut seen = Table::new();
-            let mut bytes = 0;
-            let mut charged = Ok(());
-            sources.for_each_member(|member| {
-                if charged.is_ok() && seen.insert(member, &[]) {
-                    write(member);
-                    bytes += SEEN_ENTRY_BYTES + member.len();
-                    charged = charge_copies(bytes as u64);
-                }
-            })?;
-            charged?;
-        }
-        Operation::Difference => {
-            sources.difference_by_lookup(&mut write)?;
-        }
+        Operation::Intersection => sources.intersection(usize::MAX, &mut write)?,
+        Operation::Union => sources.union(&mut write, |bytes| charge_copies(bytes as u64))?,
+        Operation::Difference => sources.difference_by_lookup(&mut write)?,
     }
     ctx.reply.end_deferred_set(mark, count);
     Ok(())
@@ -145,7 +130,7 @@ fn store(ctx: &mut Context<'_, '_>, operation: Operation, args: Args<'_>) -> Out
                 return commit_as(&mut locked, ctx.events, event, target, change);
             }
             let mut result = Builder::new(thresholds);
-            output.into_scores().into_keys().for_each(|member| _ = result.add(&member));
+            output.into_scores().into_keys().for_each(|member| result.add(&member));
             let first = locked.value_info(&keys[0])?;
             if operation == Operation::Difference
                 && !is_lookup_cheaper(&lens)
@@ -158,8 +143,8 @@ fn store(ctx: &mut Context<'_, '_>, operation: Operation, args: Args<'_>) -> Out
             Sources { lookup, values: Values::Locked(&mut locked), keys, lens }
                 .build(operation, thresholds)?
         };
-    ctx.reply.integer(result.view().len() as i64);
-    if result.view().is_empty() {
+    ctx.reply.integer(result.count() as i64);
+    if result.count() == 0 {
         return clear(&mut locked, ctx.events, target);
     }
     commit_as(&mut locked, ctx.events, event, target, result.finish(0))
@@ -197,53 +182,58 @@ impl Sources<'_, '_, '_> {
         self.lookup.bound(bytes, MAX_COPY)
     }
 
-    /// Visits all members of all sets, one set after another.
-    fn for_each_member(&mut self, mut visit: impl FnMut(&[u8])) -> Outcome {
+    /// Visits each member of any set once. `charge` may refuse the memory that this takes so far.
+    fn union(&mut self, visit: &mut dyn FnMut(&[u8]), charge: fn(usize) -> Outcome) -> Outcome {
         self.bound_all()?;
+        let mut seen = self.empty_union();
+        let mut charged = Ok(());
         for index in 0..self.keys.len() {
-            self.source(index)?.each(|_, member| visit(member));
+            let is_last = index + 1 == self.keys.len();
+            self.source(index)?.each(|score, member| {
+                if charged.is_ok() && (index == 0 || seen.find(member).is_none()) {
+                    visit(member);
+                    if !is_last {
+                        seen.push(score, member);
+                        charged = charge(seen.count() * SEEN_ENTRY_BYTES + seen.bytes());
+                    }
+                }
+            });
         }
-        Ok(())
+        charged
     }
 
-    /// Visits the members of the first set that no other has, until `visit` returns false.
-    fn difference_by_lookup(&mut self, visit: impl FnMut(&[u8]) -> bool) -> Outcome {
+    /// Visits the members of the first set that no other has.
+    fn difference_by_lookup(&mut self, visit: &mut dyn FnMut(&[u8])) -> Outcome {
         let mut others: PerInput = (1..self.keys.len()).collect();
         // The largest is the most likely to have a member.
         others.sort_by_key(|index| std::cmp::Reverse(self.lens[*index]));
-        self.filter(0, &others, false, visit)
+        self.filter(0, &others, false, usize::MAX, visit)
     }
 
     /// The result as a set.
     fn build(&mut self, operation: Operation, thresholds: &Thresholds) -> Result<Builder, Fault> {
         let mut result = Builder::new(thresholds);
-        let mut add = |member: &[u8]| {
-            result.add(member);
-            true
-        };
+        let add = &mut |member: &[u8]| result.add(member);
         match operation {
-            Operation::Intersection => self.intersection(add)?,
-            Operation::Union => self.for_each_member(|member| {
-                add(member);
-            })?,
+            Operation::Intersection => self.intersection(usize::MAX, add)?,
+            // A result that may be large is built in pages instead.
+            Operation::Union => self.union(add, |_| Ok(()))?,
             Operation::Difference if is_lookup_cheaper(&self.lens) => {
                 self.difference_by_lookup(add)?
             }
-            Operation::Difference => self.difference_by_removal(&mut result)?,
-        }
-        Ok(result)
-    }
-
-    /// The first set without the members of the others.
-    fn difference_by_removal(&mut self, result: &mut Builder) -> Outcome {
-        self.bound_all()?;
-        self.source(0)?.each(|_, member| _ = result.add(member));
-        for index in 1..self.keys.len() {
-            self.source(index)?.each(|_, member| result.remove(member));
-            if result.view().is_empty() {
-                break;
+            Operation::Difference => {
+                self.bound_all()?;
+                self.difference()?.iter().for_each(|(_, member)| add(member));
+                // Redis removes members from a copy of the first set, whose encoding stays.
+                let mut is_intset = self.lens[0] <= thresholds.set_max_intset.size();
+                if is_intset {
+                    self.source(0)?.each(|_, member| is_intset &= parse_i64(member).is_some());
+                }
+                if !is_intset {
+                    result.outgrow();
+                }
             }
         }
-        Ok(())
+        Ok(result)
     }
 }

@@ -131,8 +131,8 @@ impl<'a> Population<Member<'a>> for View<'a> {
         View::len(self)
     }
 
-    fn random(&self, rng: &mut SampleRng) -> Option<Member<'a>> {
-        View::random(self, rng)
+    fn draws(&self) -> impl Fn(&mut SampleRng) -> Option<Member<'a>> {
+        View::draws(*self)
     }
 
     fn for_each(&self, visit: impl FnMut(Member<'a>)) {

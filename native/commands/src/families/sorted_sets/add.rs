@@ -169,6 +169,7 @@ fn plan(
 
 /// The state of an addition that is being planned.
 struct Plan<'v, 'm> {
+    /// The stored members, unless `scores` has them all.
     view: Option<View<'v>>,
     limits: Limits,
     options: Options,
@@ -184,18 +185,28 @@ struct Plan<'v, 'm> {
     sum: Option<f64>,
 }
 
-impl<'v, 'm> Plan<'v, 'm> {
+impl<'v: 'm, 'm> Plan<'v, 'm> {
     fn new(
         held: Option<&StoredValue<'v, SortedSet>>,
         limits: Limits,
         options: Options,
         count: usize,
     ) -> Plan<'v, 'm> {
+        /// For more members, indexing a run of bytes costs less than searching it for each.
+        const MAX_LINEAR_SEARCHES: usize = 24;
+        let mut view = held.map(|held| held.view);
+        let mut scores = PendingEdits::new(count);
+        if count > MAX_LINEAR_SEARCHES
+            && let Some(View::Packed(packed)) = view
+        {
+            packed.iter().for_each(|(score, member)| scores.set(member, score));
+            view = None;
+        }
         Plan {
-            view: held.map(|held| held.view),
+            view,
             limits,
             options,
-            scores: PendingEdits::new(count),
+            scores,
             delta: Delta::default(),
             flags: held.map_or(0, |held| held.meta.flags),
             len: held.map_or(0, |held| held.view.len()),

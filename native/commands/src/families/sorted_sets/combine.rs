@@ -4,14 +4,16 @@ use ferric_engine::{Keep, Key};
 use ferric_resp::Encoder;
 use ferric_values::numbers::parse_f64;
 use ferric_values::pattern::is_option;
+use ferric_values::sorted::Entry;
 
+use super::entries::Entries;
 use super::limits::Limits;
 use super::read::{header, put_entry};
 use super::source::Source;
-use super::store::{in_order, output_for, replace_with_output, replace_with_scores};
+use super::store::{in_order, output_for, replace, replace_with_output};
 use crate::arguments::{parse_at_least, parse_i64_or_fault};
 use crate::context::{Args, Context};
-use crate::families::paged_algebra::{Inputs, Operation, Output, Scores, Scoring, number};
+use crate::families::paged_algebra::{Inputs, Operation, Output, Scoring, number};
 use crate::families::unpaged_algebra::{PerInput, Sources, count_common};
 use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::{Lookup, MAX_KEYS, Values};
@@ -191,7 +193,7 @@ fn combine(
         }
         let mut output = Output::in_memory(&locked);
         inputs.combine(&mut locked, (operation, &options), &mut output, Keep::Pages)?;
-        put_scores(ctx.reply, &output.into_scores(), options.with_scores);
+        put_scores(ctx.reply, &in_order(&output.into_scores()), options.with_scores);
         return Ok(());
     }
     let work = match operation {
@@ -207,18 +209,19 @@ fn combine(
     let result = match operation {
         Operation::Union => unite(&mut sources, &options)?,
         Operation::Intersection => intersect(&mut sources, &options)?,
-        Operation::Difference => subtract(&mut sources, &options)?,
+        Operation::Difference => sources.difference()?,
     };
     if let Some(target) = target {
-        return replace_with_scores(&mut locked, (ctx.reply, events), target, &result, limits);
+        ctx.reply.integer(result.count() as i64);
+        return replace(&mut locked, events, target, &result.sorted(), limits);
     }
-    put_scores(ctx.reply, &result, options.with_scores);
+    put_scores(ctx.reply, &result.sorted(), options.with_scores);
     Ok(())
 }
 
-fn put_scores(reply: &mut Encoder, scores: &Scores, with_scores: bool) {
+fn put_scores(reply: &mut Encoder, scores: &[Entry<'_>], with_scores: bool) {
     header(reply, scores.len(), with_scores);
-    for (score, member) in in_order(scores) {
+    for &(score, member) in scores {
         put_entry(reply, member, score, with_scores);
     }
 }
@@ -234,66 +237,34 @@ fn split_keys<'a>(argv: Args<'a>, command: &str) -> Result<(Args<'a>, Args<'a>),
     argv.split_at_checked(count).ok_or(SYNTAX)
 }
 
-/// The members of one input with their weighted scores.
-fn load(sources: &mut Sources<'_, '_, '_>, options: &Options, at: usize) -> Result<Scores, Fault> {
-    let weight = options.weights[at];
-    let mut result = Scores::with_capacity(sources.lens[at]);
-    sources.source(at)?.each(|score, member| {
-        result.insert(member.into(), number(options.aggregate.weigh(weight, score)));
-    });
-    Ok(result)
-}
-
-fn unite(sources: &mut Sources<'_, '_, '_>, options: &Options) -> Result<Scores, Fault> {
-    let mut result = Scores::new();
+fn unite(sources: &mut Sources<'_, '_, '_>, options: &Options) -> Result<Entries, Fault> {
+    let mut result = sources.empty_union();
     for at in sources.by_size() {
         let weight = options.weights[at];
         sources.source(at)?.each(|score, member| {
             let score = number(options.aggregate.weigh(weight, score));
-            if let Some(sum) = result.get_mut(member) {
+            if let Some((_, sum)) = result.find(member) {
                 options.aggregate.apply(sum, score);
             } else {
-                result.insert(member.into(), score);
+                result.push(score, member);
             }
         });
     }
     Ok(result)
 }
 
-fn intersect(sources: &mut Sources<'_, '_, '_>, options: &Options) -> Result<Scores, Fault> {
+fn intersect(sources: &mut Sources<'_, '_, '_>, options: &Options) -> Result<Entries, Fault> {
     let order = sources.by_size();
-    let mut result = load(sources, options, order[0])?;
+    let mut result = Entries::with_capacity(sources.lens[order[0]]);
+    sources.source(order[0])?.each(|score, member| {
+        result.push(number(options.weigh(order[0], score)), member);
+    });
     for &at in &order[1..] {
-        if result.is_empty() {
-            break;
-        }
-        let (weight, source) = (options.weights[at], sources.source(at)?);
-        result.retain(|member, sum| match source.score(member) {
-            Some(score) => {
-                let aggregate = options.aggregate;
-                aggregate.apply(sum, aggregate.weigh(weight, score));
-                true
-            }
-            None => false,
+        sources.source(at)?.join(&mut result, |sum, found| {
+            let Some(score) = found else { return false };
+            options.combine(sum, options.weigh(at, score));
+            true
         });
-    }
-    Ok(result)
-}
-
-fn subtract(sources: &mut Sources<'_, '_, '_>, options: &Options) -> Result<Scores, Fault> {
-    let mut result = load(sources, options, 0)?;
-    for at in 1..sources.keys.len() {
-        if result.is_empty() {
-            break;
-        }
-        let source = sources.source(at)?;
-        if source.len() < result.len() {
-            source.each(|_, member| {
-                result.remove(member);
-            });
-        } else {
-            result.retain(|member, _| source.score(member).is_none());
-        }
     }
     Ok(result)
 }

@@ -1,6 +1,5 @@
 //! Scores, ranks and counts of members.
 
-use ferric_values::Collection;
 use ferric_values::pattern::is_option;
 use ferric_values::sorted::{SortedSet, View};
 
@@ -41,9 +40,7 @@ pub fn zmscore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let members = &args[2..];
     ctx.bound(members.len(), MAX_KEYS)?;
     let scores: Vec<Option<f64>> = view(ctx, args[1], |view| {
-        let root = view.and_then(SortedSet::root_of);
-        root.into_iter().for_each(|root| root.prefetch(&mut members.iter().copied()));
-        members.iter().map(|member| view?.score(member)).collect()
+        view.map_or_else(|| vec![None; members.len()], |view| view.scores(members))
     })?;
     ctx.reply.array(scores.len());
     for score in scores {

@@ -2,6 +2,7 @@
 
 pub mod add;
 mod combine;
+pub mod entries;
 mod get;
 pub mod limits;
 mod pop;

@@ -25,22 +25,23 @@ pub fn zrandmember(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 struct Ranks(usize);
 
 impl Population<usize> for Ranks {
-    type Identity = usize;
+    // The hasher takes a `usize` for a length, and does not mix it.
+    type Identity = u64;
 
     fn size(&self) -> usize {
         self.0
     }
 
-    fn random(&self, rng: &mut SampleRng) -> Option<usize> {
-        (self.0 > 0).then(|| rng.below(self.0))
+    fn draws(&self) -> impl Fn(&mut SampleRng) -> Option<usize> {
+        |rng| (self.0 > 0).then(|| rng.below(self.0))
     }
 
     fn for_each(&self, visit: impl FnMut(usize)) {
         (0..self.0).for_each(visit);
     }
 
-    fn identity(rank: &usize) -> usize {
-        *rank
+    fn identity(rank: &usize) -> u64 {
+        *rank as u64
     }
 }
 
@@ -67,9 +68,18 @@ fn several(ctx: &mut Context<'_, '_>, name: &[u8], count: Count, with_scores: bo
         let (view, len) = (held.view, held.view.len());
         lookup.bound(count.of(len), if held.is_root() { MAX_PAGED_DRAWS } else { MAX_KEYS })?;
         header(reply, count.of(len), with_scores);
+        // A run of bytes would be read from its start for each rank.
+        let mut listed = Vec::new();
+        if let View::Packed(packed) = view {
+            listed.reserve(len);
+            listed.extend(packed.iter());
+        }
         sample(&Ranks(len), count, &mut rng, |rank| {
             let before = reply.len();
-            put_one(reply, view, rank, with_scores);
+            match listed.get(rank) {
+                Some(&(score, member)) => put_entry(reply, member, score, with_scores),
+                None => put_one(reply, view, rank, with_scores),
+            }
             reply.len() - before
         })
     })

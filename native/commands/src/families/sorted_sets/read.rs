@@ -5,9 +5,10 @@ use std::ops::ControlFlow;
 use ferric_resp::{Encoder, Protocol};
 use ferric_values::sorted::SortedSet;
 
+use super::entries::Entries;
 use super::limits::{Limits, stored};
 use super::range::{By, Form, Query, Unit};
-use super::store::{Entries, output_for, replace, replace_with_output};
+use super::store::{output_for, replace, replace_with_output};
 use super::streamed;
 use crate::context::{Args, Context};
 use crate::families::paged_algebra::{Inputs, charge_whole};

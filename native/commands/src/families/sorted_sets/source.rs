@@ -6,6 +6,7 @@ use ferric_values::set::{self, Set};
 use ferric_values::sorted::{SortedSet, View};
 use ferric_values::{Collection, Kind, StoredValue};
 
+use super::entries::Entries;
 use crate::fault::{Fault, WRONG_TYPE};
 
 /// An input of a combination.
@@ -67,7 +68,10 @@ impl<'l> Source<'l> {
     ) -> u64 {
         match self {
             Source::Sorted(view) => view.scan(cursor as u32, count, visit).into(),
-            _ => self.scan(cursor, count, |member| visit(PLAIN, member)),
+            Source::Plain(view) => {
+                view.scan(cursor, count, &mut |member| member.with(|it| visit(PLAIN, it)))
+            }
+            Source::None => 0,
         }
     }
 
@@ -89,6 +93,35 @@ impl<'l> Source<'l> {
         }
     }
 
+    /// Passes each entry's score to `keep`, with the score that this input has for its member, and
+    /// removes the entries that it rejects.
+    pub fn join(&self, entries: &mut Entries, mut keep: impl FnMut(&mut f64, Option<f64>) -> bool) {
+        if !self.is_pass_cheaper(entries.count()) {
+            return entries.retain(|score, member| keep(score, self.score(member)));
+        }
+        let mut own = vec![None; entries.count()];
+        self.each(|score, member| {
+            if let Some((at, _)) = entries.find(member) {
+                own[at] = Some(score);
+            }
+        });
+        let mut own = own.into_iter();
+        entries.retain(|score, _| keep(score, own.next().flatten()));
+    }
+
+    /// Whether one pass over all members costs less than this many lookups.
+    fn is_pass_cheaper(&self, lookups: usize) -> bool {
+        const MAX_LINEAR_SEARCHES: usize = 16;
+        const MEMBERS_PER_TREE_LOOKUP: usize = 3;
+        match self {
+            _ if lookups <= MAX_LINEAR_SEARCHES => false,
+            Source::None => false,
+            Source::Sorted(View::Packed(_)) => true,
+            Source::Sorted(view) => view.len() <= MEMBERS_PER_TREE_LOOKUP * lookups,
+            Source::Plain(view) => view.is_unindexed(),
+        }
+    }
+
     /// Visits about `count` members and returns the next cursor, which is 0 at the end.
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8])) -> u64 {
         match self {
@@ -99,7 +132,7 @@ impl<'l> Source<'l> {
                 view.each(begin..end, false, |_, member| visit(member));
                 if end < view.len() { end as u64 } else { 0 }
             }
-            Source::Plain(view) => view.scan(cursor, count, &mut |member| member.with(&mut visit)),
+            Source::Plain(view) => view.walk(cursor, count, &mut visit),
         }
     }
 

@@ -11,45 +11,6 @@ use crate::fault::{Fault, Outcome};
 use crate::notifications::{Class, Events};
 use crate::stored::{clear, commit_as};
 
-/// Copies of entries, in any order. Their members are distinct.
-#[derive(Debug, Default)]
-pub struct Entries {
-    bytes: Vec<u8>,
-    /// Each entry's score, and its member's end offset in `bytes`.
-    ends: Vec<(f64, usize)>,
-}
-
-impl Entries {
-    /// Adds an entry.
-    pub fn push(&mut self, score: f64, member: &[u8]) {
-        self.bytes.extend_from_slice(member);
-        self.ends.push((score, self.bytes.len()));
-    }
-
-    /// The number of entries.
-    pub fn count(&self) -> usize {
-        self.ends.len()
-    }
-
-    /// Bytes of all members.
-    pub fn bytes(&self) -> usize {
-        self.bytes.len()
-    }
-
-    /// The entries in sorted-set order.
-    pub fn sorted(&self) -> Vec<Entry<'_>> {
-        let mut start = 0;
-        let entries = self.ends.iter().map(|&(score, end)| {
-            let member = &self.bytes[start..end];
-            start = end;
-            (score, member)
-        });
-        let mut entries: Vec<Entry<'_>> = entries.collect();
-        entries.sort_unstable_by(|a, b| order(*a, *b));
-        entries
-    }
-}
-
 /// Replaces the value of `key` with these sorted entries and records `event`. Without entries,
 /// deletes the key.
 pub fn replace(
@@ -78,18 +39,6 @@ pub(super) fn in_order(scores: &Scores) -> Vec<Entry<'_>> {
     entries
 }
 
-/// [`replace`] with members in any order. Replies with their number.
-pub(super) fn replace_with_scores(
-    locked: &mut Locked<'_, '_>,
-    (reply, events): (&mut Encoder, (&Events<'_>, &'static str)),
-    key: Key<'_>,
-    scores: &Scores,
-    limits: Limits,
-) -> Outcome {
-    reply.integer(scores.len() as i64);
-    replace(locked, events, key, &in_order(scores), limits)
-}
-
 /// Starts a result of any size that will be the sorted set at `key`.
 pub(super) fn output_for<'e>(
     locked: &Locked<'_, 'e>,
@@ -99,7 +48,7 @@ pub(super) fn output_for<'e>(
     Output::for_key(locked, key, (Kind::SortedSet, limits.max_entries()))
 }
 
-/// [`replace_with_scores`] with such a result.
+/// [`replace`] with such a result. Replies with the number of its members.
 pub(super) fn replace_with_output(
     locked: &mut Locked<'_, '_>,
     (reply, events): (&mut Encoder, (&Events<'_>, &'static str)),
@@ -108,7 +57,9 @@ pub(super) fn replace_with_output(
     limits: Limits,
 ) -> Outcome {
     let Some((len, change)) = output.as_root()? else {
-        return replace_with_scores(locked, (reply, events), key, &output.into_scores(), limits);
+        let scores = output.into_scores();
+        reply.integer(scores.len() as i64);
+        return replace(locked, events, key, &in_order(&scores), limits);
     };
     reply.integer(len as i64);
     commit_as(locked, events.0, (Class::SortedSet, events.1), key, change)
