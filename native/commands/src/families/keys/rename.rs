@@ -1,7 +1,8 @@
 //! RENAME, RENAMENX and MOVE: a value gets another key.
 
-use ferric_engine::{Key, Locked, Op, Source};
+use ferric_engine::{Key, Locked, Object, Op, Source};
 use ferric_values::pattern::is_option;
+use ferric_values::registry;
 
 use super::copy::parse_database;
 use crate::context::{Args, Context};
@@ -112,8 +113,13 @@ fn relocate(
     lookup.copy_value(entry.image_len(), 2)?;
     let (meta, value) = entry.record();
     let value = value.into_owned();
+    // The next command would otherwise decode the image.
+    let object = entry.object.filter(|_| !registry::is_paged(meta)).and_then(Object::snapshot);
     let put = Op::Put { key: target, meta, value: &value };
     locked.write(&[put, Op::Delete { key: source }])?;
+    if let Some(object) = object {
+        locked.give_object(&target, object);
+    }
     field_expiry.note_value(&target, meta);
     Ok(())
 }
