@@ -91,7 +91,7 @@ impl DoubleText {
     /// Formats a finite, positive value with the fewest digits. It gets an exponent if it would end
     /// in more than 7 zeros, or has more than 6 decimals and is outside 0.001 to 10,000.
     fn push_shortest(&mut self, value: f64) {
-        let mut buffer = ryu::Buffer::new();
+        let mut buffer = zmij::Buffer::new();
         let shortest = buffer.format_finite(value).as_bytes();
         if (0.001..10_000.0).contains(&value) {
             return self.push_all(shortest);
@@ -180,7 +180,7 @@ impl Decimal {
 
 #[cfg(test)]
 mod tests {
-    use super::{DoubleFormat, DoubleText};
+    use super::{Decimal, DoubleFormat, DoubleText};
 
     /// Scores and the text that Redis 8.8 and Valkey 9.1 give for them.
     #[test]
@@ -257,6 +257,20 @@ mod tests {
         ] {
             let printed = DoubleText::new(value, DoubleFormat::SeventeenDigits);
             assert_eq!(std::str::from_utf8(printed.as_bytes()), Ok(text), "{value:e}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn the_shortest_digits_are_those_of_ryu(bits in 1..f64::MAX.to_bits(), short: u32) {
+            for value in [f64::from_bits(bits), (f64::from(short) + 0.5) / 1e6] {
+                let text = DoubleText::new(value, DoubleFormat::Shortest);
+                let printed = Decimal::parse(text.as_bytes());
+                let expected = Decimal::parse(ryu::Buffer::new().format(value).as_bytes());
+                // Whole numbers may be printed with all their digits.
+                assert!(printed.digits() == expected.digits() || (1e15..1e19).contains(&value));
+                assert_eq!(printed.exponent, expected.exponent);
+            }
         }
     }
 }

@@ -270,14 +270,14 @@ impl Encoder {
         match value {
             0 => self.buf.extend_from_slice(ZERO),
             1 => self.buf.extend_from_slice(ONE),
-            2..100_000 => self.short_integer(value as u32),
+            2..100_000 => self.short_header(b':', value as u32),
             _ => self.header(b':', value),
         }
     }
 
     /// Most counts and lengths fit into one word with their framing, which saves a call to copy.
     #[inline]
-    fn short_integer(&mut self, value: u32) {
+    fn short_header(&mut self, kind: u8, value: u32) {
         // Divides two pairs of digits by ten at once. The first digit ends up in the lowest byte.
         let pairs = (value % 10_000 / 100) | (value % 100) << 16;
         let tens = ((pairs * 103) >> 10) & 0x000f_000f;
@@ -285,7 +285,7 @@ impl Encoder {
         let leading_zeros = digits.trailing_zeros() / 8;
         let line = (digits | u64::from_le_bytes(*b"00000\r\n\0")) >> (8 * leading_zeros);
         let end = self.buf.len() + 8 - leading_zeros as usize;
-        self.buf.extend_from_slice(&(line << 8 | u64::from(b':')).to_le_bytes());
+        self.buf.extend_from_slice(&(line << 8 | u64::from(kind)).to_le_bytes());
         self.buf.truncate(end);
     }
 
@@ -305,7 +305,11 @@ impl Encoder {
                 let digits = [len / 10, len % 10].map(|digit| b'0' + digit as u8);
                 self.buf.extend_from_slice(&[b'$', digits[0], digits[1], b'\r', b'\n']);
             }
-            len => self.header(b'$', len),
+            len @ 100..1000 => {
+                let [a, b, c] = [len / 100, len / 10 % 10, len % 10].map(|it| b'0' + it as u8);
+                self.buf.extend_from_slice(&[b'$', a, b, c, b'\r', b'\n']);
+            }
+            len => self.length(b'$', len),
         }
         self.buf.extend_from_slice(bytes);
         self.buf.extend_from_slice(CRLF);
@@ -367,7 +371,7 @@ impl Encoder {
     /// The header of an array; `len` replies follow.
     #[inline]
     pub fn array(&mut self, len: usize) {
-        self.header(b'*', len);
+        self.length(b'*', len);
     }
 
     /// The header of a map; `len` pairs of replies follow. RESP2: an array of keys and values.
@@ -467,10 +471,19 @@ impl Encoder {
 
     fn aggregate(&mut self, kind: Aggregate, len: usize) {
         match (kind, self.proto) {
-            (Aggregate::Map, Protocol::Resp3) => self.header(b'%', len),
-            (Aggregate::Map, Protocol::Resp2) => self.header(b'*', len * 2),
-            (Aggregate::Set, Protocol::Resp3) => self.header(b'~', len),
-            (Aggregate::Set, Protocol::Resp2) | (Aggregate::Array, _) => self.header(b'*', len),
+            (Aggregate::Map, Protocol::Resp3) => self.length(b'%', len),
+            (Aggregate::Map, Protocol::Resp2) => self.length(b'*', len * 2),
+            (Aggregate::Set, Protocol::Resp3) => self.length(b'~', len),
+            (Aggregate::Set, Protocol::Resp2) | (Aggregate::Array, _) => self.length(b'*', len),
+        }
+    }
+
+    /// [`Encoder::header`] of a length.
+    fn length(&mut self, kind: u8, len: usize) {
+        match len {
+            0..10 => self.buf.extend_from_slice(&[kind, b'0' + len as u8, b'\r', b'\n']),
+            10..100_000 => self.short_header(kind, len as u32),
+            _ => self.header(kind, len),
         }
     }
 
