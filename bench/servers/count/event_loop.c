@@ -6,6 +6,8 @@
 //
 // The clock of a worker advances in whole seconds. A script stays on the workers while they find it
 // slow, so on a slow machine its runs would otherwise never be counted.
+//
+// With COUNT_WORKERS defined, workers are counted too, from their first reading of the clock.
 #define _GNU_SOURCE
 #include <stddef.h>
 #include <string.h>
@@ -39,6 +41,13 @@ __attribute__((noinline)) static int read_real_clock(clockid_t clock, struct tim
   if (syscall(SYS_clock_gettime, clock, time) != 0) return -1;
   if (clock == CLOCK_MONOTONIC && prctl(PR_GET_NAME, name) == 0 && !strcmp(name, "ferric-long")) {
     time->tv_nsec = 0;
+#ifdef COUNT_WORKERS
+    static __thread int is_counted;
+    if (!is_counted) {
+      is_counted = 1;
+      CALLGRIND_TOGGLE_COLLECT;
+    }
+#endif
   }
   return 0;
 }

@@ -13,6 +13,13 @@ use crate::Failure;
 /// Generous, because a program starts about fifty times slower under callgrind.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// The threads whose instructions count.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Threads {
+    Connections,
+    ConnectionsAndWorkers,
+}
+
 /// A server running under callgrind. Killed on drop.
 pub struct ProfiledServer {
     process: Child,
@@ -29,6 +36,7 @@ impl ProfiledServer {
     pub fn start(
         dir: &Path,
         program: &str,
+        threads: Threads,
         arguments: impl FnOnce(u16, &Path) -> Vec<String>,
     ) -> Result<ProfiledServer, Failure> {
         let (port, data, counts) = (free_port()?, dir.join("data"), dir.join("callgrind"));
@@ -37,7 +45,7 @@ impl ProfiledServer {
         let process = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "--", "valgrind", "--tool=callgrind"])
             .arg("--collect-atstart=no")
-            .env("LD_PRELOAD", build_preload(dir)?)
+            .env("LD_PRELOAD", build_preload(dir, threads)?)
             .arg(format!("--callgrind-out-file={}", counts.display()))
             .arg(program)
             .args(arguments(port, &data))
@@ -115,11 +123,12 @@ impl ProfiledServer {
 }
 
 /// Compiles the library that selects the counted threads and holds their clocks.
-fn build_preload(dir: &Path) -> Result<PathBuf, Failure> {
+fn build_preload(dir: &Path, threads: Threads) -> Result<PathBuf, Failure> {
     let (source, library) = (dir.join("event_loop.c"), dir.join("event_loop.so"));
     fs::write(&source, include_str!("event_loop.c"))?;
     let flags = ["-O2", "-shared", "-fPIC", "-ftls-model=initial-exec", "-o"];
-    if !Command::new("cc").args(flags).arg(&library).arg(source).status()?.success() {
+    let define = (threads == Threads::ConnectionsAndWorkers).then_some("-DCOUNT_WORKERS");
+    if !Command::new("cc").args(define).args(flags).arg(&library).arg(source).status()?.success() {
         return Err("cannot compile event_loop.c, which needs valgrind's headers".into());
     }
     Ok(library)

@@ -2,6 +2,7 @@
 //! lists the options; see bench/README.md.
 
 mod budgets;
+mod families;
 mod instructions;
 mod kernel;
 mod requests;
@@ -18,7 +19,7 @@ use ferric_harness::report::{Report, median};
 use ferric_harness::server::{Durability, Product, Scratch, Server, Settings};
 
 use budgets::Count;
-use instructions::ProfiledServer;
+use instructions::{ProfiledServer, Threads};
 use kernel::Counted;
 use requests::{Clients, Kind};
 
@@ -142,13 +143,17 @@ fn check_or_update(options: &Options) -> Result<(), Failure> {
         return Err("give either --check or --update".into());
     }
     let scratch = Scratch::new("instructions")?;
-    let mut server = start_ours(options, &scratch)?;
+    let mut server = start_ours(options, &scratch, Threads::Connections)?;
     let mut counts = Vec::new();
     for kind in Kind::PIPELINED {
         let instructions = observe(&mut server, kind, PIPELINED)?;
-        counts.push(Count { name: kind.name().into(), instructions, is_recorded: false });
+        counts.push(Count { name: kind.name().into(), instructions, varies: false });
     }
     counts.extend(observe_queues(&mut server)?);
+    drop((server, scratch));
+    let scratch = Scratch::new("families")?;
+    let mut server = start_ours(options, &scratch, Threads::ConnectionsAndWorkers)?;
+    counts.extend(families::observe(&mut server)?);
     let path = options.text("budgets").unwrap_or(BUDGETS);
     if options.has("update") {
         fs::write(path, budgets::render(&counts))?;
@@ -160,13 +165,17 @@ fn check_or_update(options: &Options) -> Result<(), Failure> {
 /// A row for each kind of request and pipeline depth.
 fn instructions(options: &Options) -> Result<Vec<Vec<String>>, Failure> {
     let scratch = Scratch::new("instructions")?;
-    let mut ours = start_ours(options, &scratch)?;
-    let mut theirs =
-        ProfiledServer::start(&scratch.path().join("redis"), "redis-server", |port, data| {
+    let mut ours = start_ours(options, &scratch, Threads::Connections)?;
+    let mut theirs = ProfiledServer::start(
+        &scratch.path().join("redis"),
+        "redis-server",
+        Threads::Connections,
+        |port, data| {
             let (port, data) = (port.to_string(), data.display().to_string());
             let args = ["--port", &port, "--bind", "127.0.0.1", "--save", "", "--dir", &data];
             args.map(str::to_owned).to_vec()
-        })?;
+        },
+    )?;
     theirs.keep_profiles(profiles(options, "redis"))?;
     let mut rows = Vec::new();
     // Pipelines come first, so that they find the same data as in a check of the budgets.
@@ -203,7 +212,7 @@ fn observe_queues(server: &mut ProfiledServer) -> Result<Vec<Count>, Failure> {
             Line::End(jobs) => {
                 let profile = name.replace(": ", "-").replace(' ', "-");
                 let instructions = server.end(&profile)? / jobs as f64;
-                counts.push(Count { name: name.clone(), instructions, is_recorded: true });
+                counts.push(Count { name: name.clone(), instructions, varies: true });
                 Ok(())
             }
         })?;
@@ -211,12 +220,17 @@ fn observe_queues(server: &mut ProfiledServer) -> Result<Vec<Count>, Failure> {
     Ok(counts)
 }
 
-fn start_ours(options: &Options, scratch: &Scratch) -> Result<ProfiledServer, Failure> {
+fn start_ours(
+    options: &Options,
+    scratch: &Scratch,
+    threads: Threads,
+) -> Result<ProfiledServer, Failure> {
     let program = options.text("serve").ok_or("--serve is missing")?;
-    let mut server = ProfiledServer::start(&scratch.path().join("ours"), program, |port, data| {
-        let (data, port) = (data.display().to_string(), port.to_string());
-        [&data, &port, "async", "untimed", "posix"].map(str::to_owned).to_vec()
-    })?;
+    let mut server =
+        ProfiledServer::start(&scratch.path().join("ours"), program, threads, |port, data| {
+            let (data, port) = (data.display().to_string(), port.to_string());
+            [&data, &port, "async", "untimed", "posix"].map(str::to_owned).to_vec()
+        })?;
     server.keep_profiles(profiles(options, "ours"))?;
     Ok(server)
 }
