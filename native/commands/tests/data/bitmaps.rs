@@ -96,3 +96,12 @@ fn no_string_grows_longer_than_can_be_stored() {
     }
     assert_eq!(fixture.run("GET k"), "$1\r\nx\r\n");
 }
+
+#[test]
+fn bitpos_finds_a_bit_on_either_side_of_its_first_search() {
+    let mut fixture = Fixture::asynchronous();
+    for at in [1 << 24, (1 << 20) + 1, 1 << 20, 5] {
+        fixture.run(&format!("SETBIT bits {at} 1"));
+        assert_eq!(fixture.run("BITPOS bits 1"), format!(":{at}\r\n"));
+    }
+}

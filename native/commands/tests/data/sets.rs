@@ -152,3 +152,40 @@ fn sscan_returns_about_as_many_as_asked_for() {
         fixture.run("DEL s");
     }
 }
+
+#[test]
+fn combinations_of_all_forms_and_sizes_match_a_model() {
+    let mut fixture = Fixture::asynchronous();
+    let mut rng = fastrand::Rng::with_seed(1);
+    for _ in 0..20 {
+        let prefix = if rng.bool() { "m" } else { "" };
+        let [a, b, c] = ["a", "b", "c"].map(|key| {
+            let len = [3, 40, 100, 400][rng.usize(..4)];
+            let members: BTreeSet<_> =
+                (0..len).map(|_| format!("{prefix}{}", rng.u32(..2 * len))).collect();
+            fixture.run(&format!("DEL S{key} Z{key}"));
+            fill(&mut fixture, &format!("S{key}"), members.iter().cloned());
+            let listed: Vec<_> = members.iter().map(String::as_str).collect();
+            let half = listed.len().div_ceil(2);
+            fixture.run(&format!("ZADD Z{key} 0 {}", listed[..half].join(" 0 ")));
+            let added = fixture.run(&format!("ZADD Z{key} 0 {}", listed.join(" 0 ")));
+            assert_eq!(added, format!(":{}\r\n", listed.len() - half));
+            members
+        });
+        let common = &(&a & &b) & &c;
+        let limit = rng.usize(1..20);
+        let count = format!(":{}\r\n", common.len().min(limit));
+        assert_eq!(fixture.run(&format!("SINTERCARD 3 Sa Sb Sc LIMIT {limit}")), count);
+        assert_eq!(fixture.run(&format!("ZINTERCARD 3 Za Sb Zc LIMIT {limit}")), count);
+        let others = &b | &c;
+        for (name, expected) in [("INTER", common), ("UNION", &a | &others), ("DIFF", &a - &others)]
+        {
+            fixture.run(&format!("S{name}STORE result Sa Sb Sc"));
+            for command in ["S# Sa Sb Sc", "Z# 3 Za Zb Sc", "SMEMBERS result"] {
+                let mut found = bulks(&fixture.run(&command.replace('#', name)));
+                found.sort();
+                assert!(found.iter().eq(&expected), "{name}: {command}");
+            }
+        }
+    }
+}
