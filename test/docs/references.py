@@ -28,6 +28,7 @@ GUIDES = {
     "follow": "[Live migration](../guides/live-migration.md)",
     "group": "[Sharding](../operations/sharding.md#run-several-groups)",
     "hotkeys": "[Monitoring](../operations/monitoring.md#hot-keys)",
+    "erase": "[Erasing deleted data](../operations/erasure.md)",
     "merge": "[Storage](../operations/storage.md#compaction-and-checkpoints)",
     "once": "[Safe retries](../guides/retries.md)",
     "replay": "[Tools](tools.md#replaying-an-append-only-file)",

@@ -111,6 +111,10 @@ impl Store for Follower {
         self.engine.durable()
     }
 
+    fn keepable_from(&self) -> u64 {
+        self.engine.keepable_from()
+    }
+
     fn keepable_log(&self) -> u64 {
         self.engine.keepable_log()
     }

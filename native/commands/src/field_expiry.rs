@@ -146,6 +146,29 @@ impl FieldExpiry {
         }
     }
 
+    /// Whether a key has fields that expired before `time_ms`. If so, they are removed next.
+    ///
+    /// # Errors
+    /// The value cannot be read, or has to be fetched first.
+    pub fn hasten(
+        &self,
+        access: &mut Access<'_>,
+        key: &Key<'_>,
+        time_ms: u64,
+    ) -> Result<bool, Fault> {
+        let mut locked = access.acquire(key)?;
+        let first =
+            read_hash(&mut locked, key, Caller::Background, |it| Ok(it.view.first_expiry()));
+        let is_overdue = match first {
+            Err(Fault::Rerun(Rerun::Waiting)) => return Err(Fault::Rerun(Rerun::Cold)),
+            first => first?.is_some_and(|first_ms| first_ms < time_ms),
+        };
+        if is_overdue {
+            self.note(key.space, key.bytes, 0);
+        }
+        Ok(is_overdue)
+    }
+
     /// Takes the next hash that is due.
     fn take(&self, now_ms: u64) -> Option<Name> {
         let mut notes = self.notes.lock();
@@ -273,7 +296,7 @@ impl FieldExpiry {
 }
 
 /// Whether a value is a hash whose fields may have expiries.
-pub(crate) fn has_field_expiry(meta: Meta) -> bool {
+pub fn has_field_expiry(meta: Meta) -> bool {
     meta.kind == Hash::KIND as u8 && meta.flags & EXPIRING != 0
 }
 

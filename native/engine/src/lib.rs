@@ -34,7 +34,7 @@ pub use engine::Engine;
 pub use engine::capacity::{Capacity, Fit};
 pub use features::backup::{Attachment, BackupDone, BackupSummary, Companion};
 pub use features::cloud::{CloudOptions, CloudTier, Lease, OWNERSHIP_FILES};
-pub use features::{feed, history, replica};
+pub use features::{erasure, feed, history, replica};
 pub use ferric_io as io;
 pub use ferric_io::platform::trim_memory;
 pub use format::error::Corruption;
@@ -47,8 +47,8 @@ pub use format::version::Format;
 pub use keyspace::missing::{Missing, Part};
 pub use keyspace::object::{Codec, Decoder, Image, LiveImage, Malformed, Object, Upcoming};
 pub use keyspace::paged::{
-    Conversion, Dirty, Footprint, NewPage, PageError, PageId, PageRequest, PageSource, Paged,
-    WriteBack, WriteBackRequest,
+    Conversion, Dirty, ErasureStep, Footprint, NewPage, PageError, PageId, PageRequest, PageSource,
+    Paged, Remains, WriteBack, WriteBackRequest,
 };
 pub use keyspace::shard::{NameFilter, Promise};
 pub use keyspace::tally::{Amount, Classify};

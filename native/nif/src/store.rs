@@ -17,7 +17,7 @@ use ferric_server::disconnect::disconnect_revoked;
 use ferric_server::machine::budget;
 use ferric_server::replicaof::{Hooks, run_migrations};
 use ferric_server::tokens::Reviewer;
-use ferric_server::{Server, ServerOptions};
+use ferric_server::{Server, ServerOptions, run_erasures};
 use nix::sys::stat::{self, Mode};
 use parking_lot::Mutex;
 use rustler::types::LocalPid;
@@ -180,6 +180,8 @@ fn open_store(options: OpenOptions, opening: &Opening) -> Result<Store, Refusal>
     let woken = Box::new(move || waiting::deliver(messenger));
     let hooks = Hooks { secure: ferric_net::client_tls::secure_source, woken };
     run_migrations(&server, hooks).map_err(|error| (atoms::io(), error.to_string()))?;
+    let woken = move || waiting::deliver(messenger);
+    run_erasures(&server, woken).map_err(|error| (atoms::io(), error.to_string()))?;
     if shares_memory {
         memory::join(&server);
     }

@@ -24,6 +24,7 @@ pub use base::progress::{Exclusive, Next, PinnedReply, Progress};
 pub use base::redaction::has_secrets;
 pub use base::{clock, control, errors, job, listeners, machine, options, platform};
 pub use execution::memory::TOO_LARGE_TEXT;
+pub use features::erasure::run_erasures;
 pub use features::{archive, tokens, versions};
 pub use node::buffers::{charge_bodies, charge_collected};
 pub use node::server::Server;

@@ -10,7 +10,9 @@
 
 use std::ops::Range;
 
-use ferric_engine::{Malformed, PageError, PageId, PageSource};
+use ferric_engine::{
+    Malformed, NewPage, PageError, PageId, PageSource, WriteBack, WriteBackRequest,
+};
 
 /// The flag of a collection that has had pages. It is an object even if its image is short.
 pub const PAGED: u8 = 8;
@@ -168,6 +170,17 @@ pub(crate) fn next_page(lens: impl Iterator<Item = usize>, len: usize) -> (usize
         }
     }
     all
+}
+
+/// The step in which the page that `build` makes replaces a slice.
+pub(crate) fn replacement(
+    WriteBackRequest { family, new_number, .. }: WriteBackRequest<'_>,
+    build: impl FnOnce(PageId) -> Option<NewPage>,
+) -> Result<WriteBack, PageError> {
+    let number = new_number().ok_or(PageError::Damaged)?;
+    let NewPage { bytes, delta } = build(PageId { family, number }).ok_or(PageError::Damaged)?;
+    let replaced_bytes = bytes.len() as u64;
+    Ok(WriteBack { pages: vec![(number, bytes)], delta, replaced: Vec::new(), replaced_bytes })
 }
 
 /// Appends a page's family or number, which is random.

@@ -111,6 +111,11 @@ pub trait Store {
     /// How many bytes of log the store can afford to retain for other nodes.
     fn keepable_log(&self) -> u64;
 
+    /// The position before which the log must not be retained for other nodes.
+    fn keepable_from(&self) -> u64 {
+        0
+    }
+
     /// On a leader: a position before which its own readers do not need the log.
     fn read_from(&self) -> u64;
 

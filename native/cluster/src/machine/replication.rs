@@ -286,7 +286,7 @@ impl<E: Environment> Machine<E> {
         let Some(open) = &mut self.open else { return };
         let held = self.sending.iter().map(|sending| sending.from);
         let retained_bytes = self.settings.retained_bytes.min(open.store.keepable_log());
-        let wanted = open.set.wanted_from(retained_bytes).into_iter();
+        let wanted = open.set.wanted_from(retained_bytes, open.store.keepable_from()).into_iter();
         if let Some(frame) = wanted.chain(held).min_by_key(|frame| frame.id.number) {
             open.store.keep_from(frame.address);
             open.set.announce_kept(frame.address.min(open.store.read_from()));

@@ -233,6 +233,7 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("ferricstore.consumer|replica", "replicationid:string offset:integer"),
     ("ferricstore.consumer|set", "name:string cursor:string"),
     ("ferricstore.damaged", "[COUNT~count:integer]"),
+    ("ferricstore.erase|node", "request:string"),
     ("ferricstore.export", "target:string [MODULES] [SKIP] [KEYSONLY] [FILE~path:string]"),
     ("ferricstore.follow|resume", "[RESYNC] [DISCARD] [SKIP~name:string+]"),
     (

@@ -76,6 +76,9 @@ pub(super) fn spread_of(full_name: &str, command: &Command) -> Spread {
         "acl|setuser" | "acl|deluser" | "config|set" | "ferricstore.once|flush" => {
             Spread::Shared(First)
         }
+        "ferricstore.erase|start" => Spread::Shared(First),
+        "ferricstore.erase|now" | "ferricstore.erase|status" => Spread::Shared(Concatenate),
+        "ferricstore.erase|node" => Spread::Any,
         "ferricstore.once|get" => Spread::OnceId,
         "ft.create" | "ft._createifnx" | "ft.dropindex" | "ft._dropindexifx" | "ft._list"
         | "ft.search" | "ft.aggregate" | "ft.info" => Spread::Shared(Merge::Custom),

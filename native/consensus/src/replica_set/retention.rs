@@ -10,16 +10,18 @@ use crate::frame::Frame;
 
 impl ReplicaSet {
     /// The first frame that some member may still lack, but no more than `max_bytes` bytes before the
-    /// end of the log. Earlier frames may be forgotten; see [`ReplicaSet::compacted`].
+    /// end of the log, and not before `min_address`. Earlier frames may be forgotten; see
+    /// [`ReplicaSet::compacted`].
     #[must_use]
-    pub fn wanted_from(&self, max_bytes: u64) -> Option<Frame> {
+    pub fn wanted_from(&self, max_bytes: u64, min_address: u64) -> Option<Frame> {
         let log = self.raft.store();
         let last = log.frame(log.last().number)?;
         let wanted = match self.leads() {
             true => self.raft.raft.prs().iter().map(|(_, member)| member.matched).min()?,
             false => self.first_frame(|frame| frame.address > self.kept_from) - 1,
         };
-        let near = self.first_frame(|frame| frame.address + max_bytes >= last.address);
+        let min_address = min_address.clamp(last.address.saturating_sub(max_bytes), last.address);
+        let near = self.first_frame(|frame| frame.address >= min_address);
         log.frame(wanted.max(near))
     }
 

@@ -567,7 +567,7 @@ fn a_follower_keeps_the_log_that_its_leader_keeps() {
     let mut kept = |announced: u64, max_bytes: u64| {
         group.set(leader).announce_kept(announced);
         group.tick(&[1, 2, 3], 2);
-        group.set(follower).wanted_from(max_bytes).map(|frame| frame.id.number)
+        group.set(follower).wanted_from(max_bytes, 0).map(|frame| frame.id.number)
     };
     assert_eq!(kept(0, 1 << 30), Some(1));
     assert_eq!(kept(frames[2].address, 1 << 30), Some(frames[2].id.number));

@@ -50,8 +50,10 @@ const BUDGET_CHECKS: u64 = 16;
 pub struct Engine {
     core: Arc<Core>,
     sweeper: Arc<Sweeper>,
-    maintainer: Arc<Maintainer>,
-    pages: Arc<pages::Worker>,
+    pub(crate) maintainer: Arc<Maintainer>,
+    pub(crate) pages: Arc<pages::Worker>,
+    /// See [`Options::merge_rate`].
+    pub(crate) merge_rate: u64,
     /// Writes the log; set for the engine's whole lifetime.
     committer: OnceLock<Arc<Mutex<Committer>>>,
     report: Report,
@@ -94,6 +96,7 @@ impl Engine {
             )),
             maintainer: Maintainer::new(shared(), disk),
             pages: Arc::new(pages::Worker::new(shared())),
+            merge_rate: options.merge_rate,
             core: shared(),
             committer: OnceLock::new(),
             report,
@@ -228,6 +231,11 @@ impl Engine {
 
     pub(crate) fn disk(&self) -> &Arc<Disk> {
         &self.maintainer.disk
+    }
+
+    /// See [`Options::dir`].
+    pub fn directory(&self) -> &std::path::Path {
+        &self.files.dir
     }
 
     /// Whether the store has been closed. A later instance may then own its files.

@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod cloud;
+pub mod erasure;
 pub mod feed;
 pub mod history;
 pub mod replica;

@@ -137,6 +137,25 @@ pub struct WriteBack {
     pub replaced_bytes: u64,
 }
 
+/// A part of a value whose image or pages still have data that has been removed from it. Each type
+/// encodes the bounds in its own way.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Remains {
+    /// Where the part begins.
+    pub from: Vec<u8>,
+    /// Where it ends, unless that is the end of the value.
+    pub to: Option<Vec<u8>>,
+}
+
+/// A step of erasing [`Remains`].
+#[derive(Default)]
+pub struct ErasureStep {
+    /// What has to be written, if anything.
+    pub change: Option<WriteBack>,
+    /// The part that is left afterwards. If it is the same, the next step may be twice as long.
+    pub rest: Option<Remains>,
+}
+
 /// Turns a snapshot of a value into deltas of a root that has the same contents.
 pub trait Conversion: Send {
     /// The root to apply them to.
@@ -252,6 +271,28 @@ pub trait Paged {
         _pages: &mut dyn PageSource,
     ) -> Result<Option<WriteBack>, PageError> {
         Ok(None)
+    }
+
+    /// Finds all remains. It is called on a snapshot, and may read every page.
+    ///
+    /// # Errors
+    /// A page cannot be read.
+    fn find_remains(&self, _pages: &mut dyn PageSource) -> Result<Vec<Remains>, PageError> {
+        Ok(Vec::new())
+    }
+
+    /// A step towards erasing remains that an earlier state of the value had. It makes pages only
+    /// for a value that has some.
+    ///
+    /// # Errors
+    /// A page cannot be read.
+    fn erase(
+        &self,
+        _remains: &Remains,
+        _request: WriteBackRequest<'_>,
+        _pages: &mut dyn PageSource,
+    ) -> Result<ErasureStep, PageError> {
+        Ok(ErasureStep::default())
     }
 
     /// Appends the pages that a lookup of this element may read.

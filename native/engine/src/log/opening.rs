@@ -13,7 +13,9 @@ use ferric_io::{Submission, is_full, lacks_descriptors};
 
 use super::tail::SealedFrame;
 use super::{Committer, Log, Tail};
+use crate::Lsn;
 use crate::base::probe::{broken, mark};
+use crate::format::error::WriteError;
 use crate::format::record::frame::BLOCK;
 
 impl Log {
@@ -62,6 +64,22 @@ impl Log {
         drop(tail);
         self.kick_now();
         true
+    }
+
+    /// Makes the next record begin a segment, also in a cluster, and returns that segment's address
+    /// and the last sequence number before it. The caller has to write that record.
+    pub(crate) fn begin_segment(&self) -> std::result::Result<(Lsn, u64), WriteError> {
+        self.frame_holds.without_any(|| {
+            let mut tail = self.hold();
+            if !self.takes_writes() || self.follows() || tail.closed {
+                return Err(WriteError::Busy);
+            }
+            let sequence = self.sequence_of(tail.records_end()) - 1;
+            if !tail.lacks_frames(self.segments.size().trailing_zeros()) {
+                self.roll(&mut tail, 0)?;
+            }
+            Ok((self.segments.start(tail.segment), sequence))
+        })
     }
 }
 

@@ -70,6 +70,12 @@ pub(crate) trait Offload: Any + Send + Sync {
     /// cannot run. `u64::MAX` means that it has ended.
     fn compaction_idle_at(&self, position: u64);
 
+    /// Begins to remove all copies of the segments that the store no longer has.
+    fn erase(&self);
+
+    /// Whether the last [`Offload::erase`] has finished.
+    fn is_erased(&self, core: &Core) -> bool;
+
     /// Prompts a check for segments to move.
     fn wake(&self);
 

@@ -9,6 +9,7 @@ pub mod memory;
 pub mod nested;
 pub mod once;
 pub mod order;
+pub mod own_call;
 pub mod preview;
 pub mod redirect;
 mod run;

@@ -143,6 +143,20 @@ impl Index {
         self.memory_bytes() + vectors.map(|index| index.unlinked_bytes()).sum::<usize>()
     }
 
+    /// Keeps all that is left of removed and replaced documents out of later saves. A graph with
+    /// dead nodes is not saved until maintenance has replaced it.
+    pub fn erase_removed(&mut self) {
+        if self.failures.count > 0 {
+            self.failures.last_cause = b"N/A".into();
+            self.failures.last_key = b"N/A".into();
+        }
+        for field in &mut self.fields {
+            if let FieldData::Vectors(vectors) = &mut field.data {
+                vectors.erase_removed();
+            }
+        }
+    }
+
     /// Makes `FT.INFO` show why the index as a whole has failed.
     pub fn set_failure(&mut self, cause: &str) {
         self.failures = Failures { count: 1, last_cause: cause.into(), last_key: b"N/A".into() };

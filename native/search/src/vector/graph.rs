@@ -51,6 +51,8 @@ pub(super) struct Graph {
     dead_count: usize,
     /// The documents whose vectors have no node yet.
     pub unlinked: RoaringBitmap,
+    /// Its dead nodes have vectors that must not be saved any more, so it has to be replaced.
+    pub has_erased_vectors: bool,
 }
 
 impl Graph {
@@ -66,6 +68,7 @@ impl Graph {
             node_of: Column::default(),
             dead_count: 0,
             unlinked,
+            has_erased_vectors: false,
         }
     }
 

@@ -133,6 +133,12 @@ impl VectorIndex {
         }
     }
 
+    pub fn erase_removed(&mut self) {
+        for graph in self.graph.iter_mut().chain(&mut self.successor) {
+            graph.has_erased_vectors |= graph.dead_count() > 0;
+        }
+    }
+
     /// The number of steps that maintenance has left.
     pub fn backlog(&self) -> u64 {
         let unlinked = |graph: &Graph| graph.unlinked.len();
@@ -150,7 +156,9 @@ impl VectorIndex {
         match (&self.graph, &self.successor) {
             _ if self.options.graph.is_none() || self.graph_error.is_some() => false,
             (None, _) => self.count > MAX_EXACT_VECTORS,
-            (Some(graph), None) => 3 * graph.dead_count() > graph.node_count(),
+            (Some(graph), None) => {
+                graph.has_erased_vectors || 3 * graph.dead_count() > graph.node_count()
+            }
             (Some(_), Some(_)) => false,
         }
     }
@@ -196,8 +204,9 @@ impl VectorIndex {
             out.count(vector.len())?;
             out.write_all(bytemuck::cast_slice(vector))?;
         }
-        out.count(self.graph.iter().len())?;
-        self.graph.iter().try_for_each(|graph| graph.save(out))
+        let graph = self.graph.as_ref().filter(|graph| !graph.has_erased_vectors);
+        out.count(graph.iter().len())?;
+        graph.map_or(Ok(()), |graph| graph.save(out))
     }
 
     pub fn load(&mut self, present: &RoaringBitmap, input: &mut BlockReader<'_>) -> io::Result<()> {

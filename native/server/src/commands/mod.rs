@@ -8,6 +8,7 @@ pub(crate) mod administration;
 mod archive;
 mod clients;
 pub(crate) mod discovery;
+mod erasure;
 mod export;
 mod feed;
 mod group;
@@ -58,6 +59,7 @@ const ALL: &[Handlers] = &[
     clients::tracking::HANDLERS,
     discovery::cluster::HANDLERS,
     discovery::sentinel::HANDLERS,
+    erasure::HANDLERS,
     export::HANDLERS,
     feed::changes::HANDLERS,
     feed::consumers::HANDLERS,

@@ -2,6 +2,7 @@
 //! to `Server`.
 
 pub mod archive;
+pub(crate) mod erasure;
 pub(crate) mod export;
 pub(crate) mod feed;
 pub(crate) mod forward;

@@ -7,6 +7,7 @@ pub mod audit;
 pub mod blocked;
 pub mod clients;
 pub mod config;
+pub mod erasure;
 pub mod export;
 pub mod feed;
 pub mod forward;

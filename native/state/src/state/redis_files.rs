@@ -57,6 +57,11 @@ impl RedisFiles {
         self.snapshot.as_deref().filter(|_| self.is_written)
     }
 
+    /// All files, whether they exist or not.
+    pub fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+        self.snapshot.iter().chain(&self.append_only)
+    }
+
     /// Whether SAVE is about a file of this node, and so must not go to the leader.
     pub fn concern_save(&self) -> bool {
         self.is_written || self.was_stale.load(Relaxed)

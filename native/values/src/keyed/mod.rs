@@ -28,8 +28,8 @@ use std::sync::Arc;
 
 use ferric_engine::sort::sort_by_key;
 use ferric_engine::{
-    Dirty, Footprint, Image, Malformed, Meta, Object, PageError, PageId, PageSource, Paged,
-    Upcoming, WriteBack, WriteBackRequest,
+    Dirty, ErasureStep, Footprint, Image, Malformed, Meta, Object, PageError, PageId, PageSource,
+    Paged, Remains, Upcoming, WriteBack, WriteBackRequest,
 };
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -104,6 +104,11 @@ fn element_key(seed: u64, name: &[u8]) -> Key {
 /// The name in a key of the map; `None` for a key of the index.
 pub(crate) fn element_name(key: &[u8]) -> Option<&[u8]> {
     key.get(ELEMENT_NAME..).filter(|_| key[0] == ELEMENTS)
+}
+
+fn has_name(start_of_key: &[u8]) -> bool {
+    let is_element = start_of_key.first() == Some(&ELEMENTS);
+    start_of_key.len() > if is_element { ELEMENT_NAME } else { INDEX_NAME }
 }
 
 fn index_key(order: u64, name: &[u8]) -> Key {
@@ -245,6 +250,19 @@ impl Paged for Root {
         pages: &mut dyn PageSource,
     ) -> Result<Option<WriteBack>, PageError> {
         self.map.reclaim(request, pages)
+    }
+
+    fn find_remains(&self, pages: &mut dyn PageSource) -> Result<Vec<Remains>, PageError> {
+        self.map.find_remains(has_name, pages)
+    }
+
+    fn erase(
+        &self,
+        remains: &Remains,
+        request: WriteBackRequest<'_>,
+        pages: &mut dyn PageSource,
+    ) -> Result<ErasureStep, PageError> {
+        self.map.erase((remains, has_name), request, pages)
     }
 
     fn element_pages(&self, element: &[u8], out: &mut Vec<PageId>) {

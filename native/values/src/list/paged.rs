@@ -3,13 +3,14 @@
 use std::ops::{ControlFlow, Range};
 
 use ferric_engine::{
-    Footprint, NewPage, Object, PageError, PageId, PageRequest, PageSource, Paged,
+    ErasureStep, Footprint, NewPage, Object, PageError, PageId, PageRequest, PageSource, Paged,
+    Remains, WriteBackRequest,
 };
 
 use super::directory::{Content, Node};
 use super::slice::Slice;
 use super::{Delta, End, List, View};
-use crate::page::{Page, PageFault, PageWriter, WORD, next_page, short_run};
+use crate::page::{Page, PageFault, PageWriter, WORD, next_page, replacement, short_run};
 
 /// Resident elements that are not at an end are spilled once they fill this many pages.
 const SCATTERED_PAGES: usize = 4;
@@ -229,6 +230,43 @@ impl Paged for List {
     fn end_page(&self, is_last: bool) -> Option<PageId> {
         let end = if is_last { End::Right } else { End::Left };
         Some(self.page(self.directory.nodes(end).next()?.slice()?))
+    }
+
+    /// Each part is a page that has other elements than those of one slice.
+    fn find_remains(&self, pages: &mut dyn PageSource) -> Result<Vec<Remains>, PageError> {
+        let mut found = Vec::new();
+        for node in self.directory.nodes(End::Left) {
+            if let Some(slice) = node.slice()
+                && (slice.from > 0
+                    || Page::parse(pages.read(self.page(slice))?)?.count() > node.len)
+            {
+                found.push(Remains { from: slice.page.to_le_bytes().into(), to: None });
+            }
+        }
+        found.dedup();
+        Ok(found)
+    }
+
+    fn erase(
+        &self,
+        remains: &Remains,
+        request: WriteBackRequest<'_>,
+        pages: &mut dyn PageSource,
+    ) -> Result<ErasureStep, PageError> {
+        let mut at = 0;
+        for node in self.directory.nodes(End::Left) {
+            if node.slice().is_some_and(|slice| remains.from == slice.page.to_le_bytes()) {
+                let mut page = PageWriter::new(node.bytes());
+                self.visit_node(node, 0..node.len, pages, &mut |element| {
+                    page.push_bytes(element);
+                    true
+                })?;
+                let change = replacement(request, |id| Some(new_page(id, at, page)))?;
+                return Ok(ErasureStep { change: Some(change), rest: Some(remains.clone()) });
+            }
+            at += node.len;
+        }
+        Ok(ErasureStep::default())
     }
 
     fn spill(&self, request: PageRequest) -> Option<NewPage> {

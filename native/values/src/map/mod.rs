@@ -43,6 +43,7 @@
 mod block;
 mod changes;
 mod delta;
+mod erase;
 mod filter;
 mod image;
 mod packed;

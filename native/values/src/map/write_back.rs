@@ -26,14 +26,14 @@ const RECORD_BYTES: usize = 128;
 
 /// The changes of a leaf that are in the root.
 #[derive(Clone, Copy, Default)]
-struct Changed {
+pub(super) struct Changed {
     count: usize,
     additions: usize,
     removals: usize,
     bytes: usize,
 }
 
-fn changes_per_leaf(block: &Block) -> Vec<Changed> {
+pub(super) fn changes_per_leaf(block: &Block) -> Vec<Changed> {
     let mut changed = vec![Changed::default(); block.leaves.len()];
     for (leaf, change) in block.changes_by_leaf() {
         changed[leaf].count += 1;
@@ -99,7 +99,7 @@ fn only_patched(block: &Block) -> impl Iterator<Item = bool> {
 }
 
 /// The first wanted leaves, up to about `max_bytes`, each with its short neighbours.
-fn runs_of(
+pub(super) fn runs_of(
     (block, changed): (&Block, &[Changed]),
     wanted: &[bool],
     len: usize,
@@ -243,7 +243,20 @@ impl Map {
         patched.max_by_key(|&at| only_patched(block(at)).any(|it| it))
     }
 
-    fn rewrite(
+    pub(super) fn prefetch_leaves(
+        &self,
+        block: &Block,
+        leaves: &mut dyn Iterator<Item = usize>,
+        pages: &mut dyn PageSource,
+    ) -> Result<(), PageError> {
+        let needed = leaves.filter(|&leaf| block.leaves[leaf].len > 0);
+        let mut needed: Vec<u64> = needed.flat_map(|leaf| block.pages_of(leaf)).collect();
+        needed.sort_unstable();
+        needed.dedup();
+        pages.prefetch(&mut needed.into_iter().map(|number| self.page_id(number)))
+    }
+
+    pub(super) fn rewrite(
         &self,
         (at, block): (usize, &Block),
         runs: &[Range<usize>],
@@ -257,11 +270,7 @@ impl Map {
         if stored.chain(changed).sum::<usize>() > request.max_bytes {
             return Err(PageError::Long);
         }
-        let needed = leaves().filter(|&leaf| block.leaves[leaf].len > 0);
-        let mut needed: Vec<u64> = needed.flat_map(|leaf| block.pages_of(leaf)).collect();
-        needed.sort_unstable();
-        needed.dedup();
-        pages.prefetch(&mut needed.into_iter().map(|number| self.page_id(number)))?;
+        self.prefetch_leaves(block, &mut leaves(), pages)?;
 
         let mut contents = Vec::with_capacity(runs.len());
         for run in runs {

@@ -30,6 +30,9 @@ use crate::wire::{Reader, put_number};
 /// The names are the chunk's.
 const SAME_NAMES: u8 = 1;
 
+/// One empty name.
+const BLANK_NAMES: &[u8] = &[1, 0];
+
 /// Milliseconds that do not fit the first byte of a head.
 const MS_ESCAPE: u64 = 127;
 
@@ -94,7 +97,7 @@ impl<'a> Item<'a> {
         Item {
             id,
             count: 1,
-            names: &[1, 0],
+            names: BLANK_NAMES,
             names_listpack: len,
             values: &[0],
             values_listpack: len,
@@ -180,6 +183,15 @@ impl Chunk {
     /// A copy of a chunk that has been checked.
     pub(super) fn copy_of(view: View<'_>) -> Chunk {
         Chunk { head: view.head, bytes: view.bytes.to_vec(), page: None }
+    }
+
+    /// [`Chunk::copy_of`], with blank names in place of [unused ones](View::has_unused_names).
+    pub(super) fn without_unused_names(view: View<'_>) -> Chunk {
+        if !view.has_unused_names() {
+            return Chunk::copy_of(view);
+        }
+        let head = Head { names_len: BLANK_NAMES.len() as u32, ..view.head };
+        Chunk { head, bytes: [BLANK_NAMES, view.entries().reader.rest()].concat(), page: None }
     }
 
     /// The slice, if this is a placeholder for chunks in a page.
@@ -340,6 +352,12 @@ impl<'a> View<'a> {
     /// The ID of the first entry.
     pub(super) fn first_entry(&self) -> Option<Id> {
         self.page.map(|slice| slice.first_entry).or_else(|| Some(self.entries().next()?.id))
+    }
+
+    /// Whether the chunk's names are only those of deleted entries.
+    pub(super) fn has_unused_names(&self) -> bool {
+        let mut entries = self.entries();
+        entries.names != BLANK_NAMES && entries.all(|entry| entry.own_names.is_some())
     }
 
     /// The entries in order.

@@ -9,6 +9,7 @@
 pub mod chunk;
 mod delta;
 pub(crate) mod edits;
+mod erase;
 mod group;
 mod groups;
 mod id;

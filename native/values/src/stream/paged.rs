@@ -7,13 +7,13 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use ferric_engine::{
-    Dirty, Footprint, NewPage, PageError, PageId, PageRequest, PageSource, Paged, WriteBack,
-    WriteBackRequest,
+    Dirty, ErasureStep, Footprint, NewPage, PageError, PageId, PageRequest, PageSource, Paged,
+    Remains, WriteBack, WriteBackRequest,
 };
 
 use super::chunk::{self, Chunk, Entry};
 use super::slice::{Slice, paged_len};
-use super::{Delta, Id, Stream, View, image};
+use super::{Delta, Id, Stream, View, erase, image};
 use crate::page::{PageFault, PageWriter, next_page, short_run};
 
 /// Resident chunks that are not at the end are spilled once they fill this many pages.
@@ -234,7 +234,7 @@ fn is_spillable(span: &chunk::View<'_>) -> bool {
 }
 
 /// The page with these chunks, which replaces `count` chunks or slices of the stream.
-fn new_page(id: PageId, count: usize, chunks: &[chunk::View<'_>]) -> Option<NewPage> {
+pub(super) fn new_page(id: PageId, count: usize, chunks: &[chunk::View<'_>]) -> Option<NewPage> {
     let mut page = PageWriter::new(chunks.iter().map(paged_len).sum());
     chunks.iter().for_each(|chunk| page.push(|out| image::put_chunk(out, *chunk)));
     let mut delta = Delta::default();
@@ -326,6 +326,19 @@ impl Paged for Stream {
             }
         }
         Some(delta.as_bytes().to_vec())
+    }
+
+    fn find_remains(&self, pages: &mut dyn PageSource) -> Result<Vec<Remains>, PageError> {
+        erase::find_remains(self, pages).map_err(|fault| fault.error)
+    }
+
+    fn erase(
+        &self,
+        remains: &Remains,
+        request: WriteBackRequest<'_>,
+        pages: &mut dyn PageSource,
+    ) -> Result<ErasureStep, PageError> {
+        erase::step(self, remains, request, pages)
     }
 
     fn spill(&self, request: PageRequest) -> Option<NewPage> {

@@ -134,6 +134,10 @@ impl<'p> Chunks<'p> {
         self.slice.chunks as usize
     }
 
+    pub(super) fn are_whole_page(&self) -> bool {
+        self.len() == self.page.count()
+    }
+
     pub(super) fn get(&self, at: usize) -> Result<chunk::View<'p>, PageFault> {
         let item = self.page.item(self.slice.from as usize + at);
         let read = |item| image::read_chunk(&mut Reader::new(item)).map_err(|_| PageError::Damaged);

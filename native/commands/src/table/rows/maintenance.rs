@@ -55,6 +55,16 @@ pub static COMMANDS: &[Command] = &[
         ..JOB
     },
     Command {
+        name: "ferricstore.erase",
+        arity: -2,
+        categories: &["slow"],
+        since: "0.5.0",
+        summary: "Commands that remove deleted, overwritten and expired data from all files.",
+        complexity: "Depends on the subcommand.",
+        subcommands: ERASE,
+        ..ROW
+    },
+    Command {
         name: "ferricstore.export",
         arity: -2,
         summary: "Sends the whole store as an RDB file for a given server, then closes the connection.",
@@ -122,6 +132,32 @@ const HELP: Command = Command {
 };
 
 const ON_LEADER: Command = Command { of_server: true, runs: Runs::Leader, ..JOB };
+
+const OF_ERASE: Command = Command { arity: 2, since: "0.5.0", long: true, ..ON_LEADER };
+
+static ERASE: &[Command] = &[
+    Command { since: "0.5.0", ..HELP },
+    Command {
+        name: "node",
+        arity: 3,
+        flags: &[NoScript, NoMulti],
+        categories: &["slow"],
+        summary: "Internal: passes a node's request or progress to its leader.",
+        ..OF_ERASE
+    },
+    Command {
+        name: "now",
+        summary: "Erases on every node of every group, and replies with the status when no node gets further.",
+        complexity: "O(N) with N bytes of data",
+        ..OF_ERASE
+    },
+    Command { name: "start", summary: "Begins to erase on every node of every group.", ..OF_ERASE },
+    Command {
+        name: "status",
+        summary: "Shows each node's progress in the latest erasure, and lists what still has older data.",
+        ..OF_ERASE
+    },
+];
 
 const OF_ARCHIVE: Command =
     Command { arity: 2, complexity: "O(N) with N bytes of data", of_server: true, ..JOB };

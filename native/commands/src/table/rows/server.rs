@@ -54,7 +54,7 @@ pub static COMMANDS: &[Command] = &[
         arity: 1,
         flags: &[Admin, NoScript, NoAsyncLoading],
         categories: ADMIN_CATEGORIES,
-        summary: "Removes garbage from the log, without waiting.",
+        summary: "Erases deleted data from this node's files, without waiting.",
         complexity: "O(N) with N bytes in the log",
         of_server: true,
         long: true,

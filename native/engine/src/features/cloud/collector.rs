@@ -6,7 +6,8 @@
 //!
 //! An object from before this start may be needed by a stopped server whose volume snapshot this
 //! directory is. It is kept for the undo period. A *notice* in the bucket records since when it has
-//! been unused; otherwise a server that restarts daily would never delete it.
+//! been unused; otherwise a server that restarts daily would never delete it. An erasure ends
+//! that period.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -47,6 +48,9 @@ pub(super) struct Collector {
     listed_ms: Option<u64>,
     /// The prefixes on which other copies have holds: when that was seen, and how many.
     held: HashMap<u64, (Instant, u64)>,
+    /// The latest erasure, and the objects that it waits for.
+    erasure: u64,
+    to_erase: HashSet<ObjectName>,
 }
 
 fn notices_folder(owner: u64) -> String {
@@ -73,6 +77,7 @@ impl Collector {
         let prefixes = [vec![owner], tier.former.lock().ids(true)].concat();
         if self.prefixes != prefixes {
             self.garbage.retain(|name, _| prefixes.contains(&name.owner));
+            self.to_erase.retain(|name| prefixes.contains(&name.owner));
             (self.prefixes, self.listed_ms, self.held) = (prefixes, None, HashMap::default());
         }
         let now_ms = core.time.steady_ms();
@@ -89,6 +94,7 @@ impl Collector {
                 .try_for_each(|id| self.list(core, tier, session, id))?;
             self.listed_ms = Some(now_ms);
         }
+        self.continue_erasure(core, tier, session, now_ms)?;
         self.garbage.retain(|name, _| !tier.leases.is_used(*name));
         let deleted = self.delete_due(core, tier, session, now_ms);
         tier.counters.garbage_objects.store(self.garbage.len() as u64, Ordering::Relaxed);
@@ -105,6 +111,41 @@ impl Collector {
         drop(claim);
         self.write_notices(session)?;
         Ok(deleted)
+    }
+
+    fn continue_erasure(
+        &mut self,
+        core: &Core,
+        tier: &CloudTier,
+        session: Session<'_>,
+        now_ms: u64,
+    ) -> Result<(), Failure> {
+        let requested = tier.requested_erasures.load(Ordering::Acquire);
+        if requested != self.erasure {
+            for &owner in &self.prefixes {
+                let objects = session.list(&ObjectName::folder(owner))?;
+                let names = objects.iter().filter_map(|it| ObjectName::parse(owner, &it.name));
+                self.to_erase.extend(names);
+            }
+            self.erasure = requested;
+        }
+        if self.to_erase.is_empty() {
+            tier.finished_erasures.store(requested, Ordering::Release);
+            return Ok(());
+        }
+        // Each time, because a listed object may have been an upload in progress.
+        for (_, file) in core.log.segments.with_files() {
+            RemoteFile::of(&*file)
+                .inspect(|remote| _ = self.to_erase.remove(&remote.header.object));
+        }
+        let due_ms = now_ms.saturating_add(milliseconds(tier.delete_delay));
+        for &name in self.to_erase.iter().filter(|name| !tier.leases.is_used(**name)) {
+            let new = Garbage { due_ms, is_kept: false, has_notice: false };
+            let garbage = self.garbage.entry(name).or_insert(new);
+            garbage.due_ms = garbage.due_ms.min(due_ms);
+            garbage.is_kept = false;
+        }
+        Ok(())
     }
 
     /// Notes an object that has been unused for `age_ms`, unless it is already known as garbage.
@@ -199,6 +240,7 @@ impl Collector {
         }
         for name in due {
             session.delete(name.to_string())?;
+            self.to_erase.remove(&name);
             if self.garbage.remove(&name).is_some_and(|it| it.has_notice) {
                 session.delete(notice_name(name))?;
             }

@@ -173,6 +173,21 @@ impl Offload for Cloud {
         self.is_compacting.store(false, Ordering::Relaxed);
     }
 
+    fn erase(&self) {
+        // The mover gives it its capacity again.
+        self.cache.set_capacity(0);
+        self.tier.requested_erasures.fetch_add(1, Ordering::AcqRel);
+        self.wake();
+    }
+
+    fn is_erased(&self, core: &Core) -> bool {
+        let tier = &self.tier;
+        !tier.is_in_use()
+            || core.log.format.get() < Format::V5
+            || tier.finished_erasures.load(Ordering::Acquire)
+                == tier.requested_erasures.load(Ordering::Acquire)
+    }
+
     fn wake(&self) {
         self.work.raise();
     }

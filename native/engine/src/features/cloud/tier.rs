@@ -106,6 +106,9 @@ pub struct CloudTier {
     pub(super) inherited_objects: AtomicU64,
     /// Kept here, so that reopening the store does not restart the delays.
     pub(super) collector: Mutex<Collector>,
+    /// How often the collector has been asked to delete all unused objects, and has done so.
+    pub(super) requested_erasures: AtomicU64,
+    pub(super) finished_erasures: AtomicU64,
     /// The ID of the prefix that was last confirmed, or 0.
     pub(super) id: AtomicU64,
     /// The bucket may have objects of this store, used or not.
@@ -140,6 +143,8 @@ impl CloudTier {
             former: Mutex::default(),
             inherited_objects: AtomicU64::new(0),
             collector: Mutex::default(),
+            requested_erasures: AtomicU64::new(0),
+            finished_erasures: AtomicU64::new(0),
             id: AtomicU64::new(0),
             has_history: AtomicBool::new(false),
             errors: Mutex::default(),

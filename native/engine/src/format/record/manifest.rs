@@ -39,6 +39,11 @@ impl Identity {
         Identity(Manifest { log_id, hash_seed, shift })
     }
 
+    /// Tells this log from all others.
+    pub fn log_id(self) -> u64 {
+        self.0.log_id
+    }
+
     /// Encodes the identity for another store, always as format 4, which every node can read.
     pub fn to_bytes(self) -> [u8; LEN] {
         self.0.encode(Format::V4)

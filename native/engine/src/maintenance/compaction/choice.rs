@@ -49,6 +49,8 @@ pub(crate) enum Effort {
     Dormant,
     /// Any garbage that can be removed.
     Everything,
+    /// Every segment that the goal names, whatever that gains.
+    Erasure,
     /// Turns this many bytes of the log into merged segments, which the cloud tier can take.
     Demote(u64),
     /// Disk space is tight.
@@ -60,6 +62,13 @@ pub(crate) enum Effort {
         /// The log after this address holds only bases written for compaction.
         horizon: u64,
     },
+}
+
+impl Effort {
+    /// Whether an operator has asked for it.
+    pub(super) fn is_manual(self) -> bool {
+        matches!(self, Effort::Everything | Effort::Erasure)
+    }
 }
 
 /// The purpose and limits of a round.
@@ -88,6 +97,12 @@ pub(super) fn choose(
             (by_garbage(stats, &usable, min_garbage, is_blocked), is_blocked)
         }
         Effort::Demote(bytes) => return round(coldest_of_log(stats, &usable, bytes)),
+        Effort::Erasure => {
+            // The oldest first, so that the tombstones in later ones need not be copied.
+            let mut oldest_first = usable;
+            sort_by_key(&mut oldest_first, |known| known.summary.min_sequence);
+            return round(oldest_first);
+        }
         Effort::Dormant if usable.iter().any(|known| known.region == Region::Log) => {
             return round(usable.into_iter().filter(|known| known.region == Region::Log).collect());
         }

@@ -11,7 +11,7 @@ const BURST: Duration = Duration::from_millis(100);
 
 /// Compaction was paused or stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Halted;
+pub(crate) struct Halted;
 
 #[derive(Default)]
 struct State {
@@ -61,7 +61,7 @@ impl Control {
 /// A token bucket, kept as the time at which it is full enough again (the generic cell rate
 /// algorithm, ITU-T I.371). Its clones share the rate.
 #[derive(Clone)]
-pub(super) struct Throttle<'c> {
+pub(crate) struct Throttle<'c> {
     control: &'c Control,
     /// Bytes a second; 0 = no limit.
     rate: u64,
@@ -69,7 +69,7 @@ pub(super) struct Throttle<'c> {
 }
 
 impl<'c> Throttle<'c> {
-    pub(super) fn new(control: &'c Control, rate: u64) -> Throttle<'c> {
+    pub(crate) fn new(control: &'c Control, rate: u64) -> Throttle<'c> {
         Throttle { control, rate, free_at: Arc::new(Mutex::new(time::now())) }
     }
 
@@ -79,7 +79,7 @@ impl<'c> Throttle<'c> {
     }
 
     /// Accounts for the transfer of `bytes`, and waits as long as that takes at the rate allowed.
-    pub(super) fn spend(&mut self, bytes: u64) -> Result<(), Halted> {
+    pub(crate) fn spend(&mut self, bytes: u64) -> Result<(), Halted> {
         let now = time::now();
         if self.rate == 0 {
             return self.control.wait_until(now);

@@ -16,6 +16,7 @@ mod choice;
 mod control;
 mod decay;
 mod decision;
+mod erasure;
 mod estimate;
 mod hinted;
 mod lanes;
@@ -39,7 +40,9 @@ use ferric_runtime::sync::Mutex;
 use ferric_runtime::{Backoff, time};
 
 pub(crate) use choice::{Effort, Goal};
-pub(crate) use control::Control;
+pub(crate) use control::{Control, Throttle};
+pub use erasure::Boundary;
+pub(crate) use erasure::Pass;
 pub(crate) use lanes::{charge_threads, max_threads};
 pub(crate) use remote::awaits_compaction;
 pub(crate) use scatter::{Rewrite, Scatter};
@@ -56,8 +59,9 @@ use crate::log::remote_file::{RemoteFile, is_unavailable, stored_len};
 use crate::maintenance::checkpoint::Checkpointer;
 use crate::store::core::{Core, LogHolds};
 use crate::store::options::Options;
-use control::{Halted, Throttle};
+use control::Halted;
 use decay::Decay;
+use erasure::Suspects;
 use estimate::Estimate;
 use reader::ReadFailure;
 use round::Round;
@@ -179,6 +183,8 @@ pub(crate) struct Compactor {
     /// See [`SegmentStats::record_bytes`].
     record_bytes: HashMap<u64, u64>,
     decay: Decay,
+    /// Set from the first erasure on.
+    suspects: Option<Suspects>,
     /// The threads of the lanes. Between rounds, they seal segments.
     pub pool: ThreadPool,
 }
@@ -206,6 +212,7 @@ impl Compactor {
             postponed: HashMap::default(),
             record_bytes: HashMap::default(),
             decay: Decay::default(),
+            suspects: None,
             pool: ThreadPool::new("ferric-compact"),
         }
     }
@@ -251,7 +258,7 @@ impl Compactor {
             !self.may_go(known, rewriting_from)
                 || is_in_log(known.start) && known.summary.end > holds.required.min(holds.pinned)
                 || goal.costly.range(known.start..known.summary.end).next().is_some()
-                || goal.effort != Effort::Everything && self.is_postponed(known)
+                || !goal.effort.is_manual() && self.is_postponed(known)
         };
         excluded.extend(stats.known.iter().filter(must_stay).map(|known| known.number));
         let is_unread = |it: &&SegmentInfo| is_in_log(it.start) && it.summary.end > unread_from;
@@ -261,7 +268,7 @@ impl Compactor {
         if inputs.is_empty() && is_blocked && spared.len() > excluded.len() {
             inputs = choice::choose(&stats, goal, &excluded);
         }
-        let is_manual = goal.effort == Effort::Everything;
+        let is_manual = goal.effort.is_manual();
         if inputs.is_empty() && is_manual {
             let is_corrupt = |it: &&SegmentInfo| self.core.is_corrupt_at(it.start);
             let is_usable = |it: &&SegmentInfo| choice::is_usable(&stats, goal, &excluded, it);
@@ -274,8 +281,9 @@ impl Compactor {
         let is_urgent = self.is_urgent(&stats);
         let rate = if is_urgent { 0 } else { self.rate };
         let threads = if is_tight { 1 } else { lanes::threads_for(&self.core, rate) };
+        let erased = self.suspects.as_ref().map_or(0, |it| it.pinned_from(&stats, &inputs));
         Planned::Round(Box::new(Plan {
-            pinned_from: stats.pinned_from(&inputs),
+            pinned_from: stats.pinned_from(&inputs).max(erased),
             is_urgent,
             skips_corruption: is_manual,
             copy_bytes: inputs.iter().map(|input| Estimate::of(&stats, input).worst_copy).sum(),
@@ -412,7 +420,7 @@ impl Compactor {
 
     /// Segments that cannot be inputs now: those with corrupt values, which cannot be copied, and
     /// those that were recently unreadable.
-    fn excluded(&self) -> HashSet<u64> {
+    pub(crate) fn excluded(&self) -> HashSet<u64> {
         let mut numbers = self.core.corrupt_segments();
         let recent = self
             .unreadable

@@ -39,7 +39,9 @@ pub(super) fn left_in_bucket(core: &Core, stats: &SegmentStats, effort: Effort) 
     // A download takes local space, and frees hardly any.
     let may_download = !matches!(effort, Effort::Tight { .. }) && cloud.is_available();
     let is_worth_it = |known: &SegmentInfo| {
-        is_mostly_dead(&known.summary, known.live) || pinned * MAX_PINNED_PART > records
+        effort == Effort::Erasure
+            || is_mostly_dead(&known.summary, known.live)
+            || pinned * MAX_PINNED_PART > records
     };
     let is_empty = |known: &SegmentInfo| known.live.records + known.live.shared == 0;
     let stays = |known: &&SegmentInfo| {

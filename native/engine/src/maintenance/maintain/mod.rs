@@ -5,8 +5,10 @@
 //! Failures are counted in the metrics and retried with backoff.
 
 mod demote;
+mod erase;
 mod gather;
 mod idle;
+mod manual;
 mod reclaim;
 mod release_pins;
 mod shrink;
@@ -24,7 +26,7 @@ use crate::log::Files;
 use crate::log::counters::Counters;
 use crate::maintenance::checkpoint::{Checkpointer, TakenCheckpoint};
 use crate::maintenance::compaction;
-use crate::maintenance::compaction::{Compactor, Control};
+use crate::maintenance::compaction::{Boundary, Compactor, Control};
 use crate::maintenance::disk::Disk;
 use crate::store::core::Core;
 use crate::store::damage::CorruptionMonitor;
@@ -32,8 +34,11 @@ use crate::store::objects::ChainResolver;
 use crate::store::options::Options;
 use crate::store::seal::seal;
 use crate::store::stats::Stats;
+use erase::Erasure;
+pub use erase::{Awaited, Progress};
 use gather::Gather;
-use reclaim::{Manual, Reclaim};
+use manual::Manual;
+use reclaim::Reclaim;
 use shrink::Shrink;
 
 /// Time between two checks for due work.
@@ -72,6 +77,8 @@ pub(crate) struct Maintainer {
     in_round: AtomicBool,
     /// Space is tight, and compaction has run out of segments that it may take.
     pub lacks_garbage: AtomicBool,
+    /// An erasure no longer waits for other nodes to take the log before this address.
+    pub unkept_before: AtomicU64,
     /// Bytes of compacted segments that the next checkpoint removes.
     retired_bytes: AtomicU64,
     checkpoints: AtomicU64,
@@ -91,6 +98,8 @@ struct State {
     requests: Vec<Done>,
     /// Callbacks of requests for a full compaction.
     merges: Vec<Done>,
+    /// The latest erasure.
+    erasure: Option<(Boundary, Progress)>,
     /// A write waits for disk space.
     space_wanted: bool,
     /// The committer has ended: nothing is written any more.
@@ -122,6 +131,7 @@ pub(crate) struct Worker {
     gather: Gather,
     shrink: Shrink,
     manual: Option<Manual>,
+    erasure: Option<Erasure>,
     awaited_pin: Option<release_pins::AwaitedPin>,
     files: Arc<Files>,
     /// Whether the next compaction round may begin at once.
@@ -169,6 +179,7 @@ impl Maintainer {
             core,
             disk,
             lacks_garbage: AtomicBool::new(false),
+            unkept_before: AtomicU64::new(0),
             state: Mutex::default(),
             wake: Condvar::new(),
             compaction: Arc::default(),
@@ -310,6 +321,7 @@ impl Worker {
             gather: Gather::default(),
             shrink: Shrink::default(),
             manual: None,
+            erasure: None,
             awaited_pin: None,
             files: start.files,
             more_to_compact: false,
@@ -340,6 +352,7 @@ impl Worker {
                 let all = round.requests.into_iter().chain(round.merges).chain(begun);
                 all.for_each(|done| done(Err("the log has failed".into())));
                 self.more_to_compact = false;
+                self.erasure = None;
                 self.inform_cloud(false);
                 if round.ending {
                     return;
@@ -385,6 +398,9 @@ impl Worker {
         while ending && self.manual.is_some() {
             self.continue_manual();
         }
+        if !ending && self.manual.is_none() {
+            self.continue_erasure();
+        }
         if !requests.is_empty() {
             let outcome = match self.has_space_for_checkpoint(true) {
                 true => self.checkpoint(),
@@ -413,6 +429,7 @@ impl Worker {
                 && state.requests.is_empty()
                 && state.merges.is_empty()
                 && self.manual.is_none()
+                && !self.erasure.as_ref().is_some_and(Erasure::has_work)
                 && !state.space_wanted
                 && !((self.more_to_compact || self.monitor.is_busy()) && self.background)
                 && (self.resolver.has_ended(&self.shared.core) || !self.background)

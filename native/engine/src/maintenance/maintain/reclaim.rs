@@ -1,23 +1,20 @@
-//! Background compaction, driven by the disk budget, and manual compaction.
+//! Background compaction, driven by the disk budget.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ferric_io::is_full;
 use ferric_io::platform::trim_memory;
-use ferric_runtime::random::HashSet;
 use ferric_runtime::{thread, time};
 
+use super::Worker;
 use super::release_pins::Yielded;
-use super::{Done, Worker};
 use crate::format::address::is_in_log;
 use crate::format::record::frame::BLOCK;
 use crate::keyspace::live::Share;
 use crate::log::Tier;
 use crate::maintenance::compaction::{CompactionError, Effort, Goal, Plan, Planned};
 use crate::store::disk_budget::{Budget, DEFAULT_GARBAGE_PERMILLE};
-use crate::store::seal::seal_corrupt;
 
 /// Some file systems show the space of removed files late. Nothing is refused for this long.
 const LATE_SPACE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -27,9 +24,6 @@ const PENDING_PAUSE: Duration = Duration::from_millis(10);
 const MAX_DISTURBED_CHECKS: u32 = 3;
 /// When space is tight, a checkpoint is only worth it for this many times its size in segments.
 const CHECKPOINT_GAIN: u64 = 4;
-/// Manual compaction releases its inputs when they are this many segments, and as large as the
-/// index.
-const MANUAL_BATCH: u64 = 4;
 
 /// The outcome of a step.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,18 +56,6 @@ pub(super) struct Reclaim {
     awaited: Option<(u64, Instant)>,
     /// When segments were last released without a checkpoint, if none has been taken since.
     pub without_checkpoint: Option<Instant>,
-}
-
-/// A compaction that an operator has asked for.
-pub(super) struct Manual {
-    pub waiting: Vec<Done>,
-    /// The segments that it covers. Later ones are left alone, so that it ends.
-    segments: HashSet<u64>,
-    /// The clients' writes when it began.
-    writes: u64,
-    is_last_pass: bool,
-    /// The error if corruption was found.
-    outcome: Result<(), String>,
 }
 
 impl Worker {
@@ -315,7 +297,7 @@ impl Worker {
     }
 
     /// Runs a round, and releases its inputs at once if space is tight.
-    fn run_round(&mut self, plan: Plan, budget: &Budget) -> Result<(), CompactionError> {
+    pub(super) fn run_round(&mut self, plan: Plan, budget: &Budget) -> Result<(), CompactionError> {
         self.disk.begin_round(budget.with_hints(plan.copy_bytes));
         self.shared.in_round.store(true, Ordering::Relaxed);
         self.reclaim.needs_trim = true;
@@ -347,7 +329,7 @@ impl Worker {
 
     /// Removes the inputs of finished rounds. That takes a checkpoint if the disk has space for one
     /// and it is worth it; else the store does without one until it has.
-    fn release(&mut self) -> Result<(), String> {
+    pub(super) fn release(&mut self) -> Result<(), String> {
         let (budget, level) = (self.disk.refresh(), self.disk.level());
         let (retired, size) = (self.compactor.retired_bytes(), self.checkpoint_size());
         let is_pressed = budget.is_tight() || self.is_above_ceiling(&budget);
@@ -382,102 +364,5 @@ impl Worker {
     pub(super) fn drop_older_checkpoint(&mut self) -> Result<(), String> {
         self.disk.provide(self.disk.budget().margin());
         self.checkpointer.drop_older().inspect_err(|error| self.note_failure(error.clone()))
-    }
-
-    /// Begins a manual compaction of the segments that are sealed now.
-    pub(super) fn begin_manual(&mut self, waiting: Vec<Done>) {
-        let core = &*self.shared.core;
-        while self.resolver.step(core) {}
-        self.compactor.retry_unreadable();
-        self.failed_seals.retain(|&number| {
-            if core.is_corrupt_at(core.log.segments.start(number)) {
-                seal_corrupt(core, number);
-            }
-            core.log.segments.state(number).is_some_and(|state| state.summary.is_none())
-        });
-        let log = &self.shared.core.log;
-        let sealed = log.segments.states().into_iter().filter(|state| state.summary.is_some());
-        let segments = sealed.map(|state| state.number).collect();
-        let writes = log.client_writes();
-        self.manual =
-            Some(Manual { waiting, segments, writes, is_last_pass: false, outcome: Ok(()) });
-    }
-
-    /// Runs one round of the manual compaction, if there is one. Calls its waiters when it ends.
-    pub(super) fn continue_manual(&mut self) {
-        let Some(mut manual) = self.manual.take() else { return };
-        let outcome = match self.manual_step(&mut manual) {
-            Ok(true) => {
-                self.manual = Some(manual);
-                return;
-            }
-            Ok(false) => manual.outcome,
-            Err(error) => Err(error),
-        };
-        self.set_gathering(false);
-        let released = match self.has_space_for_checkpoint(true) {
-            true => self.checkpoint(),
-            false if self.compactor.retired().is_empty() => Ok(()),
-            false => self.release_without_checkpoint(),
-        };
-        let outcome = outcome.and(released);
-        self.disk.watch_quota(true);
-        self.disk.refresh();
-        manual.waiting.into_iter().for_each(|done| done(outcome.clone()));
-    }
-
-    /// False when there is nothing left to do.
-    fn manual_step(&mut self, manual: &mut Manual) -> Result<bool, String> {
-        if !self.resolver.is_done(&self.shared.core) {
-            return Err(CompactionError::Halted.to_string());
-        }
-        let budget = self.current_budget();
-        let (costly, none) = (self.costly_segments(&budget), BTreeSet::new());
-        let only = Some(&manual.segments);
-        let goal = |copy, costly| Goal { effort: Effort::Everything, copy, only, costly };
-        let Planned::Round(plan) = self.compactor.plan(&goal(budget.copy_limits(), &costly)) else {
-            if matches!(self.compactor.plan(&goal((u64::MAX, u64::MAX), &none)), Planned::Round(_))
-            {
-                // A pin may have moved between the two plans, so space need not be the cause.
-                let limited = goal(budget.copy_limits(), &costly);
-                if matches!(self.compactor.plan(&limited), Planned::Round(_)) {
-                    return Ok(true);
-                }
-                if !self.compactor.retired().is_empty() {
-                    return self.release().map(|()| true);
-                }
-                return match self.gather(&budget, !costly.is_empty()) {
-                    Ok(true) => Ok(true),
-                    Ok(false) => Err(CompactionError::NoSpace.to_string()),
-                    Err(error) => Err(error.to_string()),
-                };
-            }
-            return Ok(self.begin_last_pass(manual));
-        };
-        match self.run_round(*plan, &budget) {
-            Ok(()) => {}
-            // That segment is left alone now; the others are compacted nevertheless.
-            Err(error @ CompactionError::Corrupt { .. }) => manual.outcome = Err(error.to_string()),
-            Err(error) => return Err(error.to_string()),
-        }
-        let batch = MANUAL_BATCH * self.shared.core.log.segments.size();
-        let is_enough = self.compactor.retired_bytes() >= batch.max(self.checkpoint_size());
-        if is_enough && !self.compactor.retired().is_empty() {
-            self.release()?;
-        }
-        Ok(true)
-    }
-
-    /// The first pass copies tombstones until the values that they delete are gone, and new bases
-    /// leave garbage of their own. One more pass removes both; false if that has been done.
-    fn begin_last_pass(&self, manual: &mut Manual) -> bool {
-        let log = &self.shared.core.log;
-        let is_quiet = log.client_writes() == manual.writes;
-        let states = log.segments.states().into_iter().filter(|state| {
-            let is_merged = !is_in_log(log.segments.start(state.number));
-            state.summary.is_some_and(|summary| is_quiet || is_merged && summary.tombstones > 0)
-        });
-        manual.segments = states.map(|state| state.number).collect();
-        !std::mem::replace(&mut manual.is_last_pass, true)
     }
 }

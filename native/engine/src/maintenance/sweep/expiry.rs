@@ -10,6 +10,7 @@
 //! its keys at once; in a large one they stay, invisibly, for up to two seconds longer.
 
 use std::ops::ControlFlow;
+use std::sync::atomic::Ordering::Acquire;
 
 use ferric_runtime::sync::RwLockWriteGuard;
 
@@ -191,6 +192,22 @@ impl Expiry {
             RwLockWriteGuard::unlock_fair(shard);
         }
     }
+}
+
+/// Whether a leader's sweep may have yet to remove a key that expired until `time_ms`. False where
+/// that is not its task.
+pub(crate) fn has_expired_keys(core: &Core, time_ms: u64) -> bool {
+    // The clock may have been set back since.
+    let time_s = time_ms.min(core.time.local_ms()).div_ceil(1000);
+    let before_s = time_s.next_multiple_of(EXPIRY_UNIT_S.into()) + 1;
+    let before_s = u32::try_from(before_s).unwrap_or(u32::MAX);
+    let has_due = |space: &Space| {
+        space.ends.all() > 0
+            && matches!(space.index.next_due(0, usize::MAX, before_s), Due::Table(..))
+    };
+    core.expiry.is_sweeping()
+        && !core.log.expiry_holds.has_source.load(Acquire)
+        && core.keyspace.shards().iter().any(|shard| shard.read().spaces.iter().any(has_due))
 }
 
 fn describe_step(step_ms: i64) -> String {

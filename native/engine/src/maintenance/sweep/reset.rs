@@ -44,7 +44,7 @@ fn forget_horizon(core: &Core) {
 
 /// Removes every key that expires before the horizon. Returns false if expiry is held, so the keys
 /// stay, and `None` if a transaction has reserved a shard, so the call must be repeated.
-fn remove_marked(core: &Core) -> Option<bool> {
+pub(crate) fn remove_marked(core: &Core) -> Option<bool> {
     let horizon_ms = core.expiry.marks().horizon_ms();
     let before_s = u32::try_from(horizon_ms.div_ceil(1000)).unwrap_or(u32::MAX);
     let before_s = before_s.saturating_add(EXPIRY_UNIT_S);

@@ -21,6 +21,7 @@ pub(crate) mod census;
 mod changes;
 mod cursor;
 mod durable_keys;
+mod erase;
 mod find;
 mod flush_swap;
 mod follower;
@@ -55,6 +56,7 @@ mod write;
 mod write_back;
 
 use durable_keys::DurableKeys;
+pub(crate) use erase::Pace;
 pub use follower::FollowerRead;
 pub use held_keys::{MAX_HELD_KEYS, UsedKeys};
 pub use key_list::KeyList;

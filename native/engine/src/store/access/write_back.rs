@@ -23,7 +23,7 @@ const SHORT_REMOVAL_SEGMENT_PART: u64 = 4;
 
 /// The purpose of a step that replaces pages.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Purpose {
+pub(super) enum Purpose {
     /// To take changes out of the root.
     WriteBack,
     /// To take stale elements out of the pages.
@@ -201,8 +201,7 @@ impl<'e> Locked<'_, 'e> {
         if !self.is_reclaim_due(key, is_idle)? {
             return Ok(false);
         }
-        let max_bytes = RECLAIM_BYTES.min(core.log.segments.size() / RECLAIM_SEGMENT_PART);
-        let outcome = self.blocking_step(key, Purpose::Reclaim, max_bytes as usize);
+        let outcome = self.blocking_step(key, Purpose::Reclaim, reclaim_step_bytes(core));
         self.access.spills.clear();
         outcome.map(|_| true)
     }
@@ -293,7 +292,7 @@ impl<'e> Locked<'_, 'e> {
         }
         let ids = pages.iter().map(|&(number, _)| PageId { family, number });
         let names: SmallVec<[_; 1]> = ids.clone().map(keys::of_page).collect();
-        let holder = match state.registry.lock().has_holder(family, root.bytes) {
+        let holder = match family == 0 || state.registry.lock().has_holder(family, root.bytes) {
             true => None,
             false => Some(core.holder_key(family, root.bytes).ok_or(WriteError::NoObject)?),
         };
@@ -359,8 +358,12 @@ impl<'e> Locked<'_, 'e> {
     }
 }
 
+pub(super) fn reclaim_step_bytes(core: &Core) -> usize {
+    RECLAIM_BYTES.min(core.log.segments.size() / RECLAIM_SEGMENT_PART) as usize
+}
+
 /// The tier for `bytes` of new pages.
-fn tier_of_pages(core: &Core, purpose: Purpose, bytes: u64) -> Tier {
+pub(super) fn tier_of_pages(core: &Core, purpose: Purpose, bytes: u64) -> Tier {
     let admission = &core.log.admission;
     let free = admission.spill_limit().saturating_sub(core.log.position());
     match purpose {

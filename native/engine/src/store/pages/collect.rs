@@ -50,33 +50,36 @@ pub(super) fn complete_registry(core: &Core) -> Result<(), Retry> {
 }
 
 /// Deletes the garbage of a family. Adds the time that marking took to `marking`. `released` is the
-/// bytes that roots had released when the pass through the families began.
+/// bytes that roots had released when the pass through the families began. False if a draft or
+/// a reader has kept a part of that work from being done.
 pub(super) fn collect(
     core: &Core,
     id: u64,
     released: u64,
     marking: &mut Duration,
-) -> Result<(), Retry> {
+) -> Result<bool, Retry> {
     let known = core
         .collections
         .pages()
         .registry
         .lock()
         .get(id)
-        .filter(|it| it.drafts == 0)
-        .map(|it| (it.holders.clone(), it.clean_at));
+        .map(|it| (it.holders.clone(), it.clean_at, it.drafts));
     // Holders are deleted last. Pages without any have lost them to corruption, and may still be
     // needed.
-    let Some((holders, clean_at)) = known.filter(|(holders, _)| !holders.is_empty()) else {
-        return Ok(());
+    let Some((holders, clean_at, drafts)) = known.filter(|it| !it.0.is_empty()) else {
+        return Ok(true);
     };
+    if drafts > 0 {
+        return Ok(false);
+    }
     let state = state_of(core, &holders)?;
     if state.is_some() && state == clean_at || broken!("pages are never dropped") {
-        return Ok(());
+        return Ok(true);
     }
     let family = core.collections.pages().registry.lock().get(id).cloned();
     let Some(Family { pages: mut garbage, holders, version, drafts: 0, .. }) = family else {
-        return Ok(());
+        return Ok(false);
     };
     let (mut roots, mut unused) = (Vec::new(), Vec::new());
     for holder in &holders {
@@ -116,7 +119,7 @@ pub(super) fn collect(
     core.collections.pages().registry.lock().remove_pages(id, &garbage[..deleted]);
     outcome?;
     if is_read {
-        return Ok(());
+        return Ok(unused.is_empty());
     }
     let forget = |key: &[u8], _| core.collections.pages().registry.lock().remove_holder(id, key);
     delete(core, (id, version), &unused, forget)?;
@@ -125,7 +128,7 @@ pub(super) fn collect(
     {
         family.clean_at = state;
     }
-    Ok(())
+    Ok(true)
 }
 
 /// A hash that changes whenever a key with one of these names does; `None` if that cannot be

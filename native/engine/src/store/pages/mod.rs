@@ -17,6 +17,7 @@ mod closing;
 mod collect;
 mod convert;
 mod draft;
+mod erase;
 mod invariants;
 pub(crate) mod keys;
 mod policy;
@@ -36,6 +37,8 @@ use ferric_runtime::sync::{Condvar, Mutex};
 
 pub(crate) use closing::prepare_next_start;
 pub use draft::Draft;
+pub use erase::PageErasure;
+pub(crate) use erase::erase_within;
 pub(crate) use invariants::PageChecks;
 pub(crate) use policy::Urgency;
 pub(crate) use queue::Due;

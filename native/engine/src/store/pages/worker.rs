@@ -267,6 +267,12 @@ impl Worker {
         );
     }
 
+    /// Runs `work` while no round of the collector does.
+    pub(super) fn between_rounds<R>(&self, work: impl FnOnce() -> R) -> R {
+        let _alone = self.progress.lock();
+        work()
+    }
+
     /// Does all the work that is due.
     pub(crate) fn catch_up(&self) {
         let mut values = Vec::new();

@@ -32,6 +32,7 @@ use crate::state::blocked::Blocked;
 use crate::state::clients::Clients;
 use crate::state::clients::pause::Pause;
 use crate::state::config::Config;
+use crate::state::erasure::Requests;
 use crate::state::export::{Saving, Slots};
 use crate::state::feed::Feed;
 use crate::state::forward::mesh::Mesh;
@@ -101,6 +102,7 @@ pub struct Node {
     /// The runs of BGSAVE and of BGREWRITEAOF.
     pub saves: JobStatus,
     pub rewrites: JobStatus,
+    pub erasures: Arc<Requests>,
     pub started: Instant,
     started_us: u64,
     random: HashKeys,
@@ -148,6 +150,7 @@ impl Node {
             saving: Saving::default(),
             saves: JobStatus::default(),
             rewrites: JobStatus::default(),
+            erasures: Arc::default(),
             started: time::now(),
             started_us: wall_clock_us(),
             random: HashKeys::default(),

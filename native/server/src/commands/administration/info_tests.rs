@@ -5,6 +5,7 @@ use std::sync::mpsc::channel;
 use ferric_engine::io::sim::Fault;
 use ferric_test_support::Receive;
 
+use crate::features::erasure::tests::finish_rewrites;
 use crate::testing::Fixture;
 
 const BUDGET: u64 = 5 << 20;
@@ -72,12 +73,13 @@ fn background_saves_and_rewrites_report_their_outcome() {
     assert_eq!(number(&mut fixture, "aof_rewrite_in_progress"), 1);
     drop(stopped);
     await_maintenance(&fixture);
+    finish_rewrites(&fixture);
     assert_eq!(number(&mut fixture, "rdb_saves") + number(&mut fixture, "aof_rewrites"), 2);
     assert_eq!(field(&mut fixture, "rdb_last_bgsave_status"), "ok");
 
     fixture.disk.fail_from(fixture.disk.calls(), Fault::Eio);
     fixture.run("BGREWRITEAOF");
-    await_maintenance(&fixture);
+    finish_rewrites(&fixture);
     assert_eq!(field(&mut fixture, "aof_last_bgrewrite_status"), "err");
     assert_eq!(number(&mut fixture, "aof_rewrite_in_progress"), 0);
 }

@@ -19,6 +19,9 @@ pub(crate) const HANDLERS: Handlers = &[
     ("shutdown", shutdown),
 ];
 
+/// Calls of BGREWRITEAOF that may wait for the one in progress. They share the next erasure.
+const MAX_QUEUED_REWRITES: usize = 100_000;
+
 const SYNTAX: Fault = Fault::error("ERR syntax error");
 const SAVING: Fault = Fault::error("ERR Background save already in progress");
 
@@ -105,9 +108,16 @@ fn bgsave(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// Compaction is the equivalent of rewriting Redis's append-only file.
+/// A rewrite of Redis's append-only file leaves no deleted data, so its equivalent is an erasure.
 fn bgrewriteaof(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    ctx.caller.server.engine().compact_now(ctx.caller.server.node.rewrites.start());
+    let node = &ctx.caller.server.node;
+    let mut queued = node.erasures.rewrites.lock();
+    if queued.len() >= MAX_QUEUED_REWRITES {
+        return Err(Fault::error("ERR Background append only file rewriting already in progress"));
+    }
+    queued.push(node.rewrites.start());
+    drop(queued);
+    node.erasures.wake();
     refuse_stale(ctx.caller.server.config().redis_files().append_only_warning())?;
     ctx.reply.simple(if ctx.access.is_in_transaction() {
         "Background append only file rewriting scheduled"

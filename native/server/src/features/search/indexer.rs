@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use ferric_engine::{Engine, Lsn};
 use ferric_runtime::sync::RwLockWriteGuard;
 use ferric_runtime::time;
+use ferric_search::Index;
 
 use super::build::Build;
 use crate::state::search::index::LiveIndex;
@@ -36,6 +37,17 @@ struct Task {
     saved_at: Option<(u64, Lsn)>,
     next_save: Instant,
     has_save_failed: bool,
+    /// The last of [`Search::erasures`] that the index has carried out, and the one that it awaits.
+    erased: u64,
+    erasure: Option<Erasure>,
+}
+
+/// An erasure waits until the index has read the keys that changed or expired before it.
+#[derive(Clone, Copy)]
+struct Erasure {
+    number: u64,
+    taken: u64,
+    time_ms: u64,
 }
 
 /// The state of the thread.
@@ -60,7 +72,10 @@ pub(crate) fn run(search: &Search) -> SaveIndexes {
     search.waiters.release_all();
     Box::new(move |search, engine| {
         indexer.follow_definitions(search);
-        indexer.tasks.iter_mut().for_each(|task| task.save(search, engine));
+        for task in &mut indexer.tasks {
+            task.follow_erasures(search, engine);
+            task.save(search, engine);
+        }
     })
 }
 
@@ -77,6 +92,7 @@ impl Indexer {
             // After a fault the next round tries again, and a query reports what persists.
             is_busy |= task.build.advance(search, engine, &task.live).unwrap_or(false);
             is_busy |= task.update(engine);
+            task.follow_erasures(search, engine);
             if task.should_save(engine) {
                 task.save(search, engine);
             }
@@ -112,6 +128,8 @@ impl Task {
             saved_at: None,
             next_save: time::now() + FIRST_SAVE_DELAY,
             has_save_failed: false,
+            erased: 0,
+            erasure: None,
         }
     }
 
@@ -149,6 +167,34 @@ impl Task {
         is_busy
     }
 
+    fn follow_erasures(&mut self, search: &Search, engine: &Engine) {
+        let number = *search.erasures.lock();
+        if number == self.erased {
+            return;
+        }
+        let Some(mut contents) = self.live.try_write() else { return };
+        let backlog = self.live.backlog.lock();
+        if backlog.building().is_some() {
+            self.erasure = None;
+            return;
+        }
+        let taken = backlog.taken() + backlog.len() as u64;
+        let erasure =
+            *self.erasure.get_or_insert(Erasure { number, taken, time_ms: engine.clock_ms() });
+        if backlog.len() > 0 && backlog.taken() < erasure.taken
+            || contents.has_due(erasure.time_ms.min(engine.clock_ms()))
+        {
+            return;
+        }
+        contents.modify(Index::erase_removed);
+        self.erased = erasure.number;
+        self.erasure = None;
+        // Its file is gone.
+        if self.saved_at.is_some() {
+            self.next_save = time::now();
+        }
+    }
+
     fn should_save(&self, engine: &Engine) -> bool {
         let has_changed = |(revision, end): (u64, Lsn)| {
             engine.durable() >= end + MIN_SAVE_LOG_BYTES
@@ -160,6 +206,10 @@ impl Task {
     }
 
     fn save(&mut self, search: &Search, engine: &Engine) {
+        let erasures = search.erasures.lock();
+        if *erasures != self.erased {
+            return;
+        }
         let (began, end) = (time::now(), engine.durable());
         self.written = self.build.take_loaded().or(self.written.take());
         match saved::save(search.directory(), engine, &self.live, self.written.as_ref()) {

@@ -10,19 +10,17 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
-use ferric_runtime::{thread, time};
+use ferric_runtime::thread;
 
 use super::holder;
-use crate::base::progress::Next;
+use crate::execution::own_call::{ask_leader, waiting_for};
 use crate::node::catalog::explain;
 use crate::node::forward::round::replies_in;
 use crate::node::server::Server;
-use crate::node::server::connect::connect_own;
 
 /// The most tokens in one request to the leader.
 const MAX_ASKED_TOKENS: usize = 1024;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
-const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 type Token = Arc<[u8]>;
 
@@ -45,11 +43,7 @@ impl Reviewer {
         let reviewer = Arc::clone(self);
         let server = Arc::clone(server);
         let spawned = thread::Builder::named("ferric-tokens").spawn(move || {
-            let deadline = time::now() + ANSWER_TIMEOUT;
-            let outcome = review(&server, &mut || {
-                thread::sleep(POLL_INTERVAL);
-                time::now() < deadline && !server.engine().is_closed()
-            });
+            let outcome = review(&server, &mut waiting_for(&server, ANSWER_TIMEOUT));
             woken();
             reviewer.finish(outcome);
         });
@@ -102,15 +96,9 @@ fn ask(
     tokens: &[Token],
     wait: &mut dyn FnMut() -> bool,
 ) -> Result<BTreeSet<Token>, String> {
-    let mut session = connect_own(server, "tokens")?;
     let mut args: Vec<&[u8]> = vec![b"FERRICSTORE.TOKEN", b"CHECK"];
     args.extend(tokens.iter().map(|token| &**token));
-    let mut reply = Vec::new();
-    while server.call(&mut session, &args, &mut reply, true).next != Next::Read {
-        if session.is_closing() || !wait() {
-            return Err("the leader has not answered".into());
-        }
-    }
+    let reply = ask_leader(server, "tokens", &args, wait)?;
     if !reply.starts_with(b"*") {
         // Only the code, because the rest may repeat the tokens.
         let code = reply.split(u8::is_ascii_whitespace).next().unwrap_or_default();

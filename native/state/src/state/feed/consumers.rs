@@ -28,7 +28,7 @@ pub struct Consumer {
 
 impl Consumer {
     /// The address from which the consumer needs the log; `None` if it followed another timeline.
-    pub(super) fn address(&self, timeline: Timeline) -> Option<Lsn> {
+    pub fn address(&self, timeline: Timeline) -> Option<Lsn> {
         self.cursor_in(timeline).map(|cursor| cursor.position.address())
     }
 

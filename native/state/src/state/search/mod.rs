@@ -80,6 +80,8 @@ pub struct Search {
     cursors: Cursors,
     pub waiters: Waiters,
     scans: AtomicU64,
+    /// Counts the calls of [`Search::erase_files`]. Locked while an index is saved.
+    pub erasures: Mutex<u64>,
     store: OnceLock<Store>,
     /// The indexer, from the first index on.
     thread: Mutex<Option<JoinHandle<SaveIndexes>>>,
@@ -180,6 +182,14 @@ impl Search {
         if let Err(error) = self.directory().retain(registry.live().map(|live| live.id)) {
             log::warn!("cannot remove the files of dropped search indexes: {error}");
         }
+    }
+
+    /// Removes the saved indexes. Each is saved again once it has nothing left of the documents
+    /// that have been removed or replaced so far.
+    pub fn erase_files(&self) -> std::io::Result<()> {
+        let mut erasures = self.erasures.lock();
+        *erasures += 1;
+        self.directory().clear()
     }
 
     fn wake(&self) {

@@ -42,6 +42,12 @@ impl Directory {
         self.io.remove(path).or_else(ignore_missing)
     }
 
+    /// Removes all files durably.
+    pub(super) fn clear(&self) -> Result<()> {
+        self.retain(std::iter::empty())?;
+        self.io.sync_dir(&self.path).or_else(ignore_missing)
+    }
+
     /// Removes the files of all indexes but these, and unfinished ones.
     pub fn retain(&self, ids: impl Iterator<Item = u64>) -> Result<()> {
         let kept: Vec<PathBuf> = ids.map(|id| self.file(id)).collect();

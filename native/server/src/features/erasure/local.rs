@@ -1,0 +1,184 @@
+//! One node's part of an erasure.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use ferric_archive::time::show;
+use ferric_engine::erasure::{Awaited, Boundary, Progress};
+use ferric_runtime::time;
+
+use super::prepare::Preparation;
+use crate::node::server::Server;
+use crate::state::erasure::{Erasure, Report, State};
+
+/// After this long, a wait counts as blocked. The leases of the change feed and the cloud tier's
+/// default delete delay both last a minute.
+const MAX_WAIT: Duration = Duration::from_secs(90);
+/// How long the preparation runs between two pauses.
+const WORK_SLICE: Duration = Duration::from_millis(10);
+/// Copies that a report lists at most.
+const MAX_COPIES: usize = 100;
+
+pub(super) const PAUSED: &str = "compaction is paused; run FERRICSTORE.MERGE RESUME";
+const FOR_LEADER: &str = "for the leader";
+
+pub(super) enum Activity {
+    Running(String),
+    /// The text continues "waiting".
+    Waiting(&'static str),
+    Failed(String),
+    Done,
+}
+
+pub(super) struct LocalErasure {
+    /// The opening of the store and the erasure that this is for.
+    generation: u64,
+    number: u64,
+    began: Instant,
+    preparation: Option<Preparation>,
+    has_erased_indexes: bool,
+    waiting: Option<(&'static str, Instant)>,
+    /// The last report, once the node's own files are erased.
+    finished: Option<Report>,
+}
+
+impl LocalErasure {
+    pub(super) fn new(server: &Server, erasure: &Erasure) -> LocalErasure {
+        // A store that was restored from an earlier snapshot has the report, but not its effect.
+        let has_no_old_log = erasure.boundary.is_some_and(|it| !server.engine().has_log_before(it));
+        let stored = erasure.report_of(server.node_name());
+        LocalErasure {
+            generation: server.generation(),
+            number: erasure.number,
+            began: time::now(),
+            preparation: None,
+            has_erased_indexes: false,
+            waiting: None,
+            finished: stored.filter(|it| it.state == State::Erased && has_no_old_log).cloned(),
+        }
+    }
+
+    pub(super) fn is_for(&self, server: &Server, erasure: &Erasure) -> bool {
+        (self.generation, self.number) == (server.generation(), erasure.number)
+    }
+
+    pub(super) fn age(&self) -> Duration {
+        time::since(self.began)
+    }
+
+    /// Continues, and returns the node's report.
+    pub(super) fn step(&mut self, server: &Server, erasure: &Erasure) -> Report {
+        if let Some(report) = &mut self.finished {
+            report.copies.retain(|path| may_have_older_data(Path::new(path), erasure));
+            return report.clone();
+        }
+        let activity = match erasure.boundary {
+            Some(boundary) => self.erase_files(server, boundary),
+            None if server.leads() => self.prepare(server),
+            None => Activity::Waiting(FOR_LEADER),
+        };
+        let earlier_wait = self.waiting.take();
+        let (state, detail) = match activity {
+            Activity::Running(detail) => (State::Running, detail),
+            Activity::Waiting(what) => {
+                let since =
+                    earlier_wait.filter(|it| it.0 == what).map_or_else(time::now, |it| it.1);
+                self.waiting = Some((what, since));
+                // The leader reports it if it is blocked itself.
+                let is_long = time::since(since) > MAX_WAIT && what != FOR_LEADER;
+                (if is_long { State::Blocked } else { State::Waiting }, format!("waiting {what}"))
+            }
+            Activity::Failed(why) => (State::Blocked, why),
+            Activity::Done => return self.finished.insert(finish(server, erasure)).clone(),
+        };
+        Report {
+            node: server.node_name().into(),
+            state,
+            detail,
+            finished_ms: 0,
+            copies: Vec::new(),
+        }
+    }
+
+    fn prepare(&mut self, server: &Server) -> Activity {
+        let preparation = self.preparation.get_or_insert_with(|| Preparation::new(server));
+        let deadline = time::now() + WORK_SLICE;
+        loop {
+            match preparation.step(server, self.number) {
+                Ok(true) if time::now() < deadline => self.waiting = None,
+                Ok(_) => return preparation.progress(),
+                Err(obstacle) => return obstacle,
+            }
+        }
+    }
+
+    fn erase_files(&mut self, server: &Server, boundary: Boundary) -> Activity {
+        if !self.has_erased_indexes {
+            if let Err(error) = server.search().erase_files() {
+                return Activity::Failed(format!(
+                    "cannot remove the saved search indexes: {error}"
+                ));
+            }
+            self.has_erased_indexes = true;
+        }
+        match server.engine().erase_before(boundary) {
+            Progress::Compacting { pass, segments } => Activity::Running(format!(
+                "compacting: {segments} segments left in pass {pass} of {}",
+                Progress::PASSES
+            )),
+            Progress::Waiting(awaited) => Activity::Waiting(match awaited {
+                Awaited::Resumption => return Activity::Failed(PAUSED.into()),
+                Awaited::Maintenance => "for other background work",
+                Awaited::Leader => FOR_LEADER,
+                Awaited::Nodes => "for other nodes to receive the older log",
+                Awaited::Pin => "for the archive to upload the older log",
+                Awaited::Reader => "for consumers, replicas or a move to read the older log",
+                Awaited::CloudTier => {
+                    "for the cloud tier to delete old objects after its delete delay; \
+                     if that has passed, see its fields in INFO"
+                }
+            }),
+            Progress::Failed(why) => Activity::Failed(why),
+            Progress::Done => Activity::Done,
+        }
+    }
+}
+
+fn finish(server: &Server, erasure: &Erasure) -> Report {
+    let started = show(erasure.started_ms);
+    let detail = format!("all that was deleted, overwritten or expired before {started}");
+    log::info!("erased from this node's store {detail}");
+    // The older snapshots cannot expire before there is a newer one.
+    server.archiving().filter(|_| server.leads()).inspect(|it| it.archiver().snapshot(None));
+    let copies = possible_copies(server).into_iter().filter(|it| may_have_older_data(it, erasure));
+    Report {
+        node: server.node_name().into(),
+        state: State::Erased,
+        detail,
+        finished_ms: server.engine().clock_ms(),
+        copies: copies.take(MAX_COPIES).map(|path| path.display().to_string()).collect(),
+    }
+}
+
+/// Redis's files, and every other directory in the data directory: stores that were kept aside,
+/// exports in progress, and whatever an operator has put there.
+fn possible_copies(server: &Server) -> Vec<PathBuf> {
+    let own = [server.engine().directory(), &server.search().directory().path];
+    let entries = Path::new(&server.config().options().data_dir).read_dir();
+    let paths = entries.into_iter().flatten().flatten().map(|entry| entry.path());
+    let mut paths: Vec<_> =
+        paths.filter(|it| it.is_dir() && !own.contains(&it.as_path())).collect();
+    paths.extend(server.config().redis_files().paths().cloned());
+    paths.sort();
+    paths.dedup();
+    paths
+}
+
+fn may_have_older_data(path: &Path, erasure: &Erasure) -> bool {
+    if path.is_dir() {
+        let is_used = |entry: std::fs::DirEntry| entry.metadata().is_ok_and(|it| it.len() > 0);
+        return path.read_dir().is_ok_and(|entries| entries.flatten().any(is_used));
+    }
+    let started = UNIX_EPOCH + Duration::from_millis(erasure.started_ms);
+    path.metadata().and_then(|it| it.modified()).is_ok_and(|modified| modified <= started)
+}
