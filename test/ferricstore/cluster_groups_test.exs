@@ -199,7 +199,7 @@ defmodule FerricStore.ClusterGroupsTest do
 
     assert plan =~ "takes 5085 slots: 11299-16383"
     assert plan =~ ~r/gets about \d+ keys and 4 MiB, and group 0 keeps about \d+ keys and 4 MiB/
-    assert plan =~ "set FERRICSTORE_CLUSTER_BOOTSTRAP=off on a@127.0.0.1, b@127.0.0.1"
+    assert plan =~ "set `:bootstrap` as false on a@127.0.0.1, b@127.0.0.1"
   end
 
   test "a split that loses its store ends with a sentence, and resumes at a new rate", nodes do
