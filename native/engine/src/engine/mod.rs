@@ -412,7 +412,7 @@ impl Engine {
         self.core.fetch_in_turn(missing, waiter);
     }
 
-    /// [`Engine::fetch`] that reads a few pages on this thread if the system has them in its cache.
+    /// [`Engine::fetch`] that reads a few records on this thread if the system has cached them.
     /// It never waits, and may call `waiter` before it returns.
     pub fn fetch_eagerly(&self, missing: Missing, waiter: Box<dyn FnOnce() + Send>) {
         self.core.fetch_eagerly(missing, waiter);

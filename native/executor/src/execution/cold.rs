@@ -2,8 +2,8 @@
 //!
 //! A script or transaction that hits a cold key is rolled back and run again once the key is in
 //! memory, so it blocks no other client. Doing so for every key would take quadratic time, so after
-//! a few restarts it moves to a thread that may block and waits there for each cold key, with its
-//! shards reserved.
+//! a few restarts it moves to a thread that may block and waits there for each cold key, with the
+//! keys that it has used reserved.
 
 use ferric_commands::table::{self, CommandEntry, Flag, Trait};
 use ferric_commands::{Args, slot};
@@ -14,6 +14,9 @@ use crate::node::context::{Context, Outcome};
 
 /// Times that a script or transaction is restarted for cold keys before it waits for them.
 const MAX_RESTARTS: u32 = 3;
+/// A waiting run has to be repeated if it meets a key that another has reserved. After this many,
+/// it reserves its whole shards, so that it ends.
+const MAX_SHARING_RUNS: u8 = 8;
 /// Commands of a pipeline or transaction whose keys are fetched together.
 pub const MAX_COMMANDS: usize = 128;
 /// Keys that are fetched ahead for a command that has not run yet.
@@ -37,6 +40,13 @@ pub(super) fn limit_restarts(ctx: &mut Context<'_, '_>) -> Outcome {
     }
     ctx.move_to_worker()?;
     ctx.access.let_transaction_wait();
+    let session = &mut *ctx.caller.session;
+    // The order of its messages relies on whole shards.
+    let has_messages = session.takes_pushes() || session.running.recounts > 0;
+    if session.running.waiting_runs < MAX_SHARING_RUNS && !has_messages {
+        session.running.waiting_runs += 1;
+        ctx.access.let_others_continue();
+    }
     Ok(())
 }
 

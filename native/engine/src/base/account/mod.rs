@@ -120,6 +120,11 @@ impl Account {
         self.left_of(self.available).max(self.limit())
     }
 
+    /// The memory that the machine or container has beyond a budget.
+    pub(crate) fn beyond(&self, budget: u64) -> u64 {
+        self.available.saturating_sub(budget)
+    }
+
     /// The limit for a command whose largest value has this length. A single value may exceed the
     /// budget, and is copied several times on its way through a script and HTTP.
     pub fn limit_with(&self, largest_value: u64) -> u64 {

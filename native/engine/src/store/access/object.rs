@@ -417,7 +417,7 @@ impl Locked<'_, '_> {
         self.rewrite_later(key, handle);
     }
 
-    /// Has the base of a root rewritten if it [is slow to load](Chain::is_slow_to_load).
+    /// Has the base of a value rewritten if it [is slow to load](Chain::is_slow_to_load).
     pub(crate) fn shorten_chain(&mut self, key: &Key<'_>) -> Result<(), ReadError> {
         if let Some(handle) = self.locate(key)?.and_then(|found| found.handle())
             && self

@@ -280,7 +280,7 @@ impl<'e> Locked<'_, 'e> {
 
     /// Reserves the keys for which the shards were locked, or all that a transaction has used. If
     /// those are unknown, it reserves the whole shards, unless that has happened.
-    fn reserve(&mut self) -> Vec<Reserved> {
+    pub(super) fn reserve(&mut self) -> Vec<Reserved> {
         let keys = match &mut self.access.transaction {
             Some(transaction) if transaction.held.is_some() => return Vec::new(),
             Some(transaction) => transaction.narrow_reservation(),
@@ -292,7 +292,7 @@ impl<'e> Locked<'_, 'e> {
     }
 
     /// Runs `act` without the locks of the shards, in which something is reserved.
-    fn unlocked(&mut self, act: impl FnOnce(&mut Access<'e>)) {
+    pub(super) fn unlocked(&mut self, act: impl FnOnce(&mut Access<'e>)) {
         self.revert_tentative();
         self.access.report_expired();
         let has_whole_shards = self.shards.iter().all(|(_, it)| it.has_reserved(Scope::NO_KEYS));

@@ -9,8 +9,9 @@
 //! ([`Access::let_transaction_wait`]). Its shards are reserved then rather than locked, see
 //! [`crate::keyspace::shard::Reserved`].
 //!
-//! During a long command, only the keys that it has used so far are reserved. Those stay unchanged
-//! until it commits, and it reads the others later, so it takes effect at its commit as a whole.
+//! During a long command, and [if allowed](Access::let_others_continue) during such a wait, only the
+//! keys that it has used so far are reserved. Those stay unchanged until it commits, and it reads the
+//! others later, so it takes effect at its commit as a whole.
 //! A transaction can also work like that [throughout](super::held_keys).
 
 use std::sync::Arc;
@@ -44,6 +45,9 @@ pub(super) const MAX_TENTATIVE_PAUSES: u32 = 4;
 const MAX_QUICK_COPY_BYTES: usize = 64 << 10;
 /// A transaction that has used more keys than this reserves its whole shards.
 const MAX_RESERVED_KEYS: usize = 1024;
+/// The same for one that waits for the disk. Each wait copies their hashes, which at this number
+/// takes about as long as a read.
+const MAX_RESERVED_COLD_KEYS: usize = 128 << 10;
 
 /// An open transaction.
 pub(super) struct Transaction<'e> {
@@ -55,6 +59,8 @@ pub(super) struct Transaction<'e> {
     pub(super) hidden: Vec<Hidden<'e>>,
     /// Whether it waits for keys on disk instead of being run again.
     pub(super) waits: bool,
+    /// See [`Access::let_others_continue`].
+    lets_others_continue: bool,
     /// Its shard reservations, from the first wait on.
     reserved: Vec<Reserved>,
     /// What others had reserved when it got its time. They can release a key without its shard's
@@ -105,6 +111,7 @@ impl<'e> Transaction<'e> {
             held: None,
             hidden: Vec::new(),
             waits: false,
+            lets_others_continue: false,
             reserved: Vec::new(),
             taken: Vec::new(),
             used,
@@ -160,10 +167,12 @@ impl<'e> Transaction<'e> {
             return;
         };
         used.extend_from_slice(hashes);
-        if used.len() > 2 * MAX_RESERVED_KEYS {
+        let max =
+            if self.lets_others_continue { MAX_RESERVED_COLD_KEYS } else { MAX_RESERVED_KEYS };
+        if used.len() > 2 * max {
             used.sort_unstable();
             used.dedup();
-            self.used.take_if(|used| used.len() > MAX_RESERVED_KEYS);
+            self.used.take_if(|used| used.len() > max);
         }
     }
 
@@ -171,7 +180,11 @@ impl<'e> Transaction<'e> {
     /// With keys, it ends the reservation that an earlier wait for the disk has left.
     pub(super) fn narrow_reservation(&mut self) -> Option<Arc<[u32]>> {
         let used = self.used.as_mut()?;
-        used.sort_unstable();
+        #[expect(
+            clippy::stable_sort_primitive,
+            reason = "it merges the new hashes in linear time"
+        )]
+        used.sort();
         used.dedup();
         self.reserved.clear();
         self.has_shared_shards = true;
@@ -228,6 +241,12 @@ impl<'e> Transaction<'e> {
     pub(super) fn changed_shards(&self, core: &Core) -> SmallVec<[u16; 8]> {
         let claimed = self.claimed.iter().map(|(_, name)| core.shard_of(name));
         ascending(self.pending.all().map(|change| change.key().shard).chain(claimed))
+    }
+
+    /// Lends the locked shards for a wait that reserves only the used keys, if that is possible.
+    pub(super) fn lend_for_wait(&mut self) -> Option<LockedShards<'e>> {
+        (self.lets_others_continue && self.used.is_some() && self.held.is_none())
+            .then(|| std::mem::take(&mut self.shards))
     }
 
     /// See [`Access::wait_keeping`].
@@ -370,6 +389,16 @@ impl<'e> Access<'e> {
     pub fn let_transaction_wait(&mut self) {
         if let Some(transaction) = &mut self.transaction {
             transaction.waits = self.blocking;
+        }
+    }
+
+    /// Makes the waits of a transaction that has just been opened reserve only the keys that it has
+    /// used. Even with all shards, it may then [have to run again](Access::needs_more_shards).
+    pub fn let_others_continue(&mut self) {
+        // One that is resumed has used keys before.
+        if let Some(transaction) = self.transaction.as_mut().filter(|it| it.patched.is_none()) {
+            transaction.lets_others_continue = true;
+            transaction.used.get_or_insert_default();
         }
     }
 

@@ -13,6 +13,8 @@ pub(crate) struct Budget {
     affordable: AtomicU64,
     /// Whether all segments fit in memory.
     pub all_fits: AtomicBool,
+    /// Whether half of the local segments fit in the machine's memory beyond the budget.
+    pub fits_page_cache: AtomicBool,
     /// See [`Options::max_index_memory`](crate::Options::max_index_memory).
     max_index: Option<u64>,
     /// How many keys there were when the index reached its limit; `u64::MAX` while it is below.
@@ -29,6 +31,7 @@ impl Budget {
             max: AtomicU64::new(max),
             affordable: AtomicU64::new(u64::MAX),
             all_fits,
+            fits_page_cache: AtomicBool::new(false),
             max_index,
             max_keys: AtomicU64::new(u64::MAX),
             is_index_full: AtomicBool::new(false),

@@ -13,6 +13,7 @@ use crate::format::error::WriteError;
 use crate::format::meta::Meta;
 use crate::format::record::Kind;
 use crate::format::record::delta::{Base, Member};
+use crate::format::record::frame::BLOCK;
 use crate::keyspace::chains::{Chain, ColdValue, Records, RewriteOutcome};
 use crate::keyspace::object::{Image, LiveImage, Object};
 use crate::keyspace::shard::{Shard, Space};
@@ -44,6 +45,10 @@ const MAX_ROOT_DELTAS: u32 = 1 << 17;
 /// per so many bytes of image. Following that many after a restart takes as long as loading it.
 const IDLE_DELTAS: u64 = 256;
 const IDLE_BYTES_PER_DELTA: u64 = 16 << 10;
+/// Loading a value may take this many reads of scattered deltas, plus one per so many bytes of
+/// image. A read costs the disk a block, so a new base that saves them soon pays for itself.
+const MAX_SCATTERED_READS: u64 = 16;
+const BYTES_PER_SCATTERED_READ: u64 = 1 << 10;
 /// After a failed rewrite, this many more deltas must arrive before the next attempt.
 const RETRY_AFTER_DELTAS: u32 = 64;
 /// A large value that has shrunk is written again when its records are this many eighths of its
@@ -76,8 +81,21 @@ impl Chain {
         (due && !self.is_rewriting && deltas.count >= self.rewrite_at).then_some(now)
     }
 
-    /// Whether it is a large root whose deltas would dominate its next load.
+    /// Whether its deltas would dominate its next load.
     pub(crate) fn is_slow_to_load(&self) -> bool {
+        self.is_scattered() || self.is_root_with_long_chain()
+    }
+
+    /// Whether its deltas lie in so many blocks that reading them costs several times its size.
+    pub(crate) fn is_scattered(&self) -> bool {
+        let deltas = self.records.deltas();
+        let [first, .., last] = deltas else { return false };
+        let blocks = last.address().saturating_sub(first.address()) / BLOCK;
+        let max_reads = MAX_SCATTERED_READS + self.image_len() / BYTES_PER_SCATTERED_READ;
+        blocks.min(deltas.len() as u64) > max_reads && self.records.deltas.count >= self.rewrite_at
+    }
+
+    pub(crate) fn is_root_with_long_chain(&self) -> bool {
         let (count, image_len) = (self.records.deltas.count, self.image_len());
         self.paged_bytes() > 0
             && image_len > SMALL_IMAGE
@@ -118,6 +136,24 @@ impl Core {
     pub(crate) fn largest_image(&self) -> Option<u64> {
         let heap = &self.collections.objects().heap;
         (heap.used() > 0).then(|| self.image_space(heap.large().largest()))
+    }
+
+    /// Queues a new base for a value whose load has just taken many reads.
+    pub(super) fn rewrite_if_scattered(&self, value: ColdValue) {
+        if self.log.follows() || self.log.is_stopping() || self.log.admission.is_tight() {
+            return;
+        }
+        let shard = &mut *self.keyspace.shards()[usize::from(value.shard)].write();
+        if let Some((number, handle)) = locate_chain(shard, value)
+            && let Some(chain) = shard.spaces[number].chains.get_mut(handle)
+            && chain.object.is_some()
+            && !chain.is_rewriting
+            && chain.is_scattered()
+            && !self.needs_pages(chain)
+        {
+            chain.is_rewriting = true;
+            self.collections.objects().rewrite_later(value);
+        }
     }
 
     /// The value of the marker [`REBASED`].

@@ -60,8 +60,10 @@ impl Chain {
         let now = self.object.as_ref().map_or(0, |object| object.image_len() as u64);
         // A renewed expiry would otherwise cost the value after all.
         let is_renewed = self.ends_in_meta && deltas.count == 1;
-        let worth =
-            save || now <= TINY_IMAGE && !is_renewed || deltas.bytes >= image / REWRITE_DIVISOR;
+        let worth = save
+            || now <= TINY_IMAGE && !is_renewed
+            || deltas.bytes >= image / REWRITE_DIVISOR
+            || self.is_scattered();
         // The chain of a large object remembers its eviction, see [`super::keep`].
         if self.is_rewriting || self.is_large() && !is_done_with {
             Eviction::Stays

@@ -37,7 +37,11 @@ pub(crate) fn run(core: &Arc<Core>) {
     while let Some(job) = core.collections.objects().next(rewrite.is_some()) {
         match job {
             Job::Finish(load) => match load::advance(core, &load) {
-                true => core.collections.objects().finished(&load),
+                true => {
+                    core.collections.objects().finished(&load);
+                    // Afterwards, so that a rewrite which has waited for this load replaces it.
+                    core.rewrite_if_scattered(load.value);
+                }
                 false => read_window(core, load),
             },
             Job::Begin(value) => begin_load(core, value),

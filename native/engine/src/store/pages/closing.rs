@@ -31,9 +31,7 @@ pub(crate) fn prepare_next_start(core: &Core) {
     if pages.has_converter.load(Ordering::Acquire) {
         finish_conversions(core);
     }
-    if pages.may_exist() {
-        shorten_chains(core);
-    }
+    shorten_chains(core);
 }
 
 fn finish_conversions(core: &Core) {
@@ -53,7 +51,7 @@ fn finish_conversions(core: &Core) {
     }
 }
 
-/// Writes new bases of the roots that are slow to load. After opening, their deltas would be found
+/// Writes new bases of the values that are slow to load. After opening, their deltas would be found
 /// one read at a time, since each names only the previous one.
 fn shorten_chains(core: &Core) {
     let began = time::now();

@@ -1,5 +1,5 @@
 //! Writes the pages that commands have not: those that need the disk first, and those of values
-//! that are not being changed, such as values that fitted while there was more memory. Roots
+//! that are not being changed, such as values that fitted while there was more memory. Values
 //! that are no longer being changed get a new base, and pages with stale elements are rewritten.
 
 use std::time::{Duration, Instant};
@@ -24,6 +24,9 @@ const MAX_WRITE_TIME: Duration = Duration::from_millis(200);
 const STEP_BYTES: usize = 256 << 10;
 /// A value counts as idle once it has not changed for between one and two times this long.
 const IDLE_TIME: Duration = Duration::from_secs(3);
+/// Scattered values get new bases only while the log has grown by less than this in that time. They
+/// may never be loaded, so a busy store leaves them to their eviction.
+const MAX_QUIET_BYTES: u64 = 4 << 20;
 
 /// The work that a value needs.
 enum Work {
@@ -125,24 +128,26 @@ impl Cursor {
 
     fn work_for(&self, core: &Core, chain: &Chain) -> Option<Work> {
         let object = chain.object.as_deref().filter(|_| !core.is_mirrored(&chain.key))?;
+        let is_idle = chain.changed < self.idle_below;
+        let is_quiet = core.log.durable() < self.idle_below + MAX_QUIET_BYTES;
+        let is_slow = chain.is_root_with_long_chain() || is_quiet && chain.is_scattered();
+        let may_rewrite = is_idle && !chain.is_rewriting && !core.log.admission.is_tight();
+        let rewrite = (is_slow && may_rewrite).then_some(Work::RewriteBase);
         let Some(root) = object.paged() else {
             if core.is_conversion_due(chain) {
                 return Some(Work::Convert);
             }
-            return core.is_early_conversion_due(chain).then_some(Work::Prepare);
+            return core.is_early_conversion_due(chain).then_some(Work::Prepare).or(rewrite);
         };
         if object.whole_copy().is_some() && core.is_memory_short(chain) {
             return Some(Work::RemoveWholeCopy);
         }
-        let is_idle = chain.changed < self.idle_below;
         if core.is_fragmented(&root.footprint())
             || core.needs_pages(chain)
             || core.is_reclaim_due(root, is_idle)
         {
             return Some(Work::WritePages { is_idle });
         }
-        let is_slow = is_idle && !core.log.admission.is_tight() && chain.is_slow_to_load();
-        let rewrite = is_slow.then_some(Work::RewriteBase);
         rewrite.or_else(|| core.is_whole_copy_due(chain).then_some(Work::Prepare))
     }
 }

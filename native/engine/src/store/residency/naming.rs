@@ -34,7 +34,8 @@ const MAX_BYTES: u64 = 16 << 20;
 impl Core {
     /// The extent to read for the name of a record.
     pub(super) fn name_extent(&self, cold: &ColdRef) -> Option<Extent> {
-        let whole = || Some(Extent::of_record(self.locate(cold.address)?, cold.len));
+        let cached = self.uses_page_cache(cold);
+        let whole = || Some(Extent { place: self.locate(cold.address)?, len: cold.len, cached });
         self.extent_in_hint(cold.address, cold.len).or_else(whole)
     }
 

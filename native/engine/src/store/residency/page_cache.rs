@@ -1,10 +1,15 @@
-//! Reading the pages of collections through the system's page cache.
+//! Reading short records through the system's page cache.
 //!
-//! Other records bypass it. A page is compressed there, and serves hundreds of elements, so it is
-//! soon needed again. One that is in the page cache is read by the thread that needs it, because
-//! that takes less time than waking a fetch thread.
+//! A page of a collection always goes through it: it is compressed there, and serves hundreds of
+//! elements, so it is soon needed again. Other records do while the machine has memory for much of
+//! the store, because a walk over the keys then needs every record of a block. Beyond that, the
+//! kernel would spend more on replacing pages than they save.
+//!
+//! A record that is in the page cache is read by the thread that needs it, because that takes less
+//! time than waking a fetch thread.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use crate::format::address::is_in_log;
 use crate::format::spaces::PAGES;
@@ -12,26 +17,28 @@ use crate::keyspace::fetch::{ColdRef, Destination, Waiter};
 use crate::keyspace::missing::Missing;
 use crate::store::core::Core;
 
-/// A thread that may not block reads at most this many pages at a time, of at most this length.
-const MAX_QUICK_PAGES: usize = 32;
+/// A thread that may not block reads at most this many records at a time, of at most this length.
+const MAX_QUICK_RECORDS: usize = 32;
 const MAX_QUICK_BYTES: usize = 16 << 10;
+/// The log is written past the page cache, so the kernel should not read ahead up to its end.
+const READ_AHEAD_BYTES: u64 = 2 << 20;
 
 impl Core {
-    /// Whether a record is a short page in a segment that no longer changes. The open segment is
-    /// written past the page cache, so a copy of it there could be out of date.
+    /// Whether a record is worth it, and lies where its file no longer changes.
     pub(super) fn uses_page_cache(&self, cold: &ColdRef) -> bool {
-        let segment_size = self.log.segments.size();
-        let is_sealed = || (cold.address + 1).next_multiple_of(segment_size) <= self.log.durable();
-        cold.space == PAGES
-            && cold.to == Destination::Cache
+        let segment_end = (cold.address + 1).next_multiple_of(self.log.segments.size());
+        let is_final = || segment_end.min(cold.address + READ_AHEAD_BYTES) <= self.log.durable();
+        let is_page = cold.space == PAGES && cold.to == Destination::Cache;
+        (is_page || self.residency.memory().fits_page_cache.load(Ordering::Relaxed))
             && cold.len as usize <= MAX_QUICK_BYTES
-            && (!is_in_log(cold.address) || is_sealed())
+            && (!is_in_log(cold.address) || is_final())
     }
 
     /// See [`crate::Engine::fetch_eagerly`].
     pub(crate) fn fetch_eagerly(self: &Arc<Self>, mut missing: Missing, waiter: Waiter) {
         let is_quick = missing.only_records().is_some_and(|records| {
-            records.len() <= MAX_QUICK_PAGES && records.iter().all(|it| self.uses_page_cache(it))
+            records.len() <= MAX_QUICK_RECORDS
+                && records.iter().all(|it| it.to == Destination::Cache && self.uses_page_cache(it))
         });
         // Without free memory, the fetch has to wait for its turn.
         if !is_quick || self.residency.working_sets().read_ahead_bytes() == 0 {

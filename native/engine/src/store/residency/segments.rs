@@ -80,7 +80,7 @@ impl Core {
         let shares = self.shares(&sealed);
         let read = sealed.iter().zip(&shares).filter(|(it, share)| is_read(share) && !it.is_remote);
         let candidates: Vec<Candidate> = read.map(|(it, _)| self.candidate(it)).collect();
-        let stored = candidates.iter().map(|segment| segment.bytes).sum();
+        let stored: u64 = candidates.iter().map(|segment| segment.bytes).sum();
         uses.note(object_uses, self.residency.chunks().hits() + fetched);
         self.collections.objects().set_capacity(left);
         self.residency.working_sets().round(left);
@@ -102,6 +102,8 @@ impl Core {
         let warm: HashSet<u64> = warm.into_iter().collect();
         let all_fits = warm.len() == count && !sealed.iter().any(|it| it.is_remote);
         self.residency.memory().all_fits.store(all_fits, Ordering::Relaxed);
+        let fits = stored / 2 < account.beyond(self.residency.memory().max());
+        self.residency.memory().fits_page_cache.store(fits, Ordering::Relaxed);
         self.evict_segments(&sealed, &warm);
         self.log.note_evicted(durable);
         self.maintain_names();

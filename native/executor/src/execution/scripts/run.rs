@@ -98,7 +98,7 @@ enum Locking {
     Keys,
     /// The same, but all keys of its previous run count as declared.
     Used(UsedKeys),
-    /// All shards. Such a run never has to be repeated for a lock.
+    /// All shards. Such a run is repeated for a lock only after it has waited for the disk.
     Everything,
 }
 

@@ -80,6 +80,8 @@ pub struct Running {
     pub since_us: u64,
     /// The script could not finish by holding keys.
     pub(crate) needs_all_shards: bool,
+    /// The runs of its transaction that were allowed to wait for the disk.
+    pub(crate) waiting_runs: u8,
     /// The command has waited for a write limit before its admission.
     pub was_delayed: bool,
     /// Set by a command that needs the transport to act.

@@ -1,6 +1,7 @@
 //! Collections with pages. The tests here use lists and streams.
 
 mod background;
+mod cold;
 mod embedded;
 mod field_expiry;
 mod full_disk;

@@ -100,7 +100,7 @@ fn a_long_command_holds_up_only_the_writers_of_its_own_keys() {
 }
 
 /// Whether another client's input has to wait.
-fn waits(server: &Server, input: &str) -> bool {
+pub(super) fn waits(server: &Server, input: &str) -> bool {
     let mut session = server.connect(crate::testing::local_peer(1)).expect("accepted");
     let input = format!("{input}\r\n");
     server.execute(&mut session, input.as_bytes(), &mut Vec::new(), false).next != Next::Read
