@@ -22,7 +22,7 @@ defmodule FerricStore.Store.Audit do
   def check(sink) when sink in [nil, :log], do: :ok
 
   def check(path) do
-    with {:error, reason} <- File.write(path, "", [:append]) do
+    with {:error, reason} <- append(path, "") do
       {:error,
        {:config, "the audit file #{path} cannot be written: #{:file.format_error(reason)}"}}
     end
@@ -105,10 +105,27 @@ defmodule FerricStore.Store.Audit do
   end
 
   defp write(events, path) do
-    with {:error, reason} <- File.write(path, Enum.map(events, &line/1), [:append]) do
+    with {:error, reason} <- append(path, Enum.map(events, &line/1)) do
       Logger.error(
         "cannot write #{length(events)} audit events to #{path}: #{:file.format_error(reason)}"
       )
+    end
+  end
+
+  # The file is created again after it has been rotated.
+  defp append(path, lines) do
+    case File.write(path, "", [:exclusive]) do
+      :ok -> with :ok <- restrict(path), do: File.write(path, lines, [:append])
+      {:error, _exists} -> File.write(path, lines, [:append])
+    end
+  end
+
+  # As for data files, a directory with the set-group-ID bit shares new files with its group.
+  defp restrict(path) do
+    with {:ok, directory} <- File.stat(Path.dirname(path)),
+         {:ok, file} <- File.stat(path) do
+      allowed = if Bitwise.band(directory.mode, 0o2000) == 0, do: 0o600, else: 0o660
+      File.chmod(path, Bitwise.band(file.mode, allowed))
     end
   end
 

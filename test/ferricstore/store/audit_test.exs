@@ -38,6 +38,21 @@ defmodule FerricStore.Store.AuditTest do
     wait_until(fn -> File.read!(path) =~ ~S|denied auth "AUTH" user="(unknown)"| end)
   end
 
+  test "a new file is private, also after a rotation, and an existing one keeps its mode" do
+    path = Path.join(temporary_directory(), "audit")
+    store = start_store(audit: path)
+
+    for {prepare, mode} <- [
+          {&File.stat!/1, 0o600},
+          {&File.chmod!(&1, 0o644), 0o644},
+          {&File.rm!/1, 0o600}
+        ] do
+      prepare.(path)
+      :ok = Store.Audit.record(store, "event")
+      assert Bitwise.band(File.stat!(path).mode, 0o777) == mode
+    end
+  end
+
   test "a store that opens in the background is audited" do
     path = Path.join(temporary_directory(), "audit")
     store = start_store(audit: path, background: true)
