@@ -241,6 +241,7 @@ def test_a_node_that_is_down_is_listed_and_erases_when_it_returns(cluster):
         place_of(follower): "erased",
         place_of(absent): "down",
         f"{aside} on {place_of(follower)}": "kept",
+        "former or disconnected nodes, standbys, replicas and buckets, if any": "kept",
         "backups, exports and volume snapshots": "kept",
     }
     assert markers_in(leader.directory, follower.directory) == {}
@@ -262,3 +263,31 @@ def test_bgrewriteaof_erases_on_a_follower(cluster):
     wait_until("it has ended", lambda: client.info()["aof_rewrite_in_progress"] == "0")
     assert client.info()["aof_last_bgrewrite_status"] == "ok"
     assert markers_in(follower.directory) == {}
+
+
+def test_a_bucket_is_listed_although_the_tier_is_off(server, tmp_path):
+    client = server(cloud_tier=tmp_path / "bucket", cloud_tier_local_limit=0).launch().connect()
+    places = states(client("FERRICSTORE.ERASE", "NOW"))
+    assert [state for place, state in places.items() if "/bucket/tier/" in place] == ["kept"]
+
+
+def test_a_standby_erases_expired_data_after_its_source(server):
+    source, standby = server(serve_replicas="yes").launch(), server().launch()
+    writer, reader = source.connect(), standby.connect()
+
+    def catch_up(key):
+        writer("SET", key, 1)
+        wait_until("the standby has caught up", lambda: reader.exchange([("EXISTS", key)]) == [1])
+
+    reader("REPLICAOF", "127.0.0.1", source.port)
+    writer("SET", "markerkey1", "markervalue1")
+    catch_up("first")
+    writer("PEXPIRE", "markerkey1", 100)
+    wait_until("the key has expired", lambda: reader("EXISTS", "markerkey1") == 0)
+    places = states(reader("FERRICSTORE.ERASE", "NOW"))
+    assert places["expired data, and deletions that the source has yet to send"] == "kept"
+
+    assert states(writer("FERRICSTORE.ERASE", "NOW"))["this server"] == "erased"
+    catch_up("second")
+    assert states(reader("FERRICSTORE.ERASE", "NOW"))["this server"] == "erased"
+    assert markers_in(source.directory, standby.directory) == {}

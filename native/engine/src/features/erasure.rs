@@ -23,6 +23,11 @@ impl Engine {
         has_expired_keys(self.core(), time_ms)
     }
 
+    /// False while expired data stays until a source removes it, or until sweeping is turned on.
+    pub fn removes_expired_data(&self) -> bool {
+        self.core().expiry.is_sweeping() && !self.has_source()
+    }
+
     /// Erases the remains in the values of this name that have no pages. Blocks.
     ///
     /// # Errors

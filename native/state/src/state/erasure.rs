@@ -29,6 +29,8 @@ pub struct Erasure {
     pub boundary: Option<Boundary>,
     /// Slots were moving until then, and may have taken remains to another group.
     pub has_overlapped_move: bool,
+    /// The leader could not remove expired data, as on a standby.
+    pub has_kept_expired: bool,
     /// When the last reply that `ONCE` held at the boundary expires, or 0.
     pub once_until_ms: u64,
     pub reports: Vec<Report>,
@@ -92,7 +94,8 @@ impl Erasure {
         out.list(self.boundary.as_slice(), |out, boundary| {
             out.number(boundary.address).number(boundary.sequence).number(boundary.time_ms);
         });
-        out.number(self.has_overlapped_move).number(self.once_until_ms);
+        out.number(self.has_overlapped_move).number(self.has_kept_expired);
+        out.number(self.once_until_ms);
         out.list(&self.reports, Report::write);
         out.finish()
     }
@@ -110,6 +113,7 @@ impl Erasure {
             epoch: input.number()?,
             boundary: input.list(boundary)?.pop(),
             has_overlapped_move: input.flag()?,
+            has_kept_expired: input.flag()?,
             once_until_ms: input.number()?,
             reports: input.list(Report::read)?,
         })

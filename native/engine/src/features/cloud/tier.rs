@@ -177,6 +177,11 @@ impl CloudTier {
         self.read_failure.get().map(String::as_str)
     }
 
+    /// The bucket and the path in it, for messages.
+    pub fn location(&self) -> &str {
+        &self.location
+    }
+
     /// False if the bucket is only configured, as it is for the archive.
     pub(super) fn is_in_use(&self) -> bool {
         self.local_limit().is_some()

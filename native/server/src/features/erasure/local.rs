@@ -135,7 +135,7 @@ impl LocalErasure {
                 Awaited::Reader => "for consumers, replicas or a move to read the older log",
                 Awaited::CloudTier => {
                     "for the cloud tier to delete old objects after its delete delay; \
-                     if that has passed, see its fields in INFO"
+                     if that has passed, see cloud_tier_state and cloud_tier_holds in INFO"
                 }
             }),
             Progress::Failed(why) => Activity::Failed(why),
@@ -146,7 +146,11 @@ impl LocalErasure {
 
 fn finish(server: &Server, erasure: &Erasure) -> Report {
     let started = show(erasure.started_ms);
-    let detail = format!("all that was deleted, overwritten or expired before {started}");
+    let kinds = match erasure.has_kept_expired {
+        true => "deleted or overwritten here",
+        false => "deleted, overwritten or expired",
+    };
+    let detail = format!("all that was {kinds} before {started}");
     log::info!("erased from this node's store {detail}");
     // The older snapshots cannot expire before there is a newer one.
     server.archiving().filter(|_| server.leads()).inspect(|it| it.archiver().snapshot(None));

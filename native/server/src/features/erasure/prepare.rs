@@ -39,6 +39,7 @@ pub(super) struct Preparation {
     /// Keys and values with pages, for the progress.
     visited: u64,
     once_until_ms: u64,
+    has_kept_expired: bool,
 }
 
 impl From<Fault> for Activity {
@@ -62,7 +63,13 @@ impl From<WriteError> for Activity {
 impl Preparation {
     pub(super) fn new(server: &Server) -> Preparation {
         let time_ms = server.engine().clock_ms();
-        Preparation { stage: Stage::Expiry, time_ms, visited: 0, once_until_ms: 0 }
+        Preparation {
+            stage: Stage::Expiry,
+            time_ms,
+            visited: 0,
+            once_until_ms: 0,
+            has_kept_expired: false,
+        }
     }
 
     pub(super) fn progress(&self) -> Activity {
@@ -72,6 +79,7 @@ impl Preparation {
     /// Takes a step, or says why it cannot. False once the boundary is in the record.
     pub(super) fn step(&mut self, server: &Server, number: u64) -> Result<bool, Activity> {
         let engine = server.engine();
+        self.has_kept_expired |= !engine.removes_expired_data();
         self.stage = match &mut self.stage {
             Stage::Expiry if server.groups().routes.load().record.trim.is_some() => {
                 return Err(Activity::Waiting("for the keys of moved slots to be deleted"));
@@ -116,7 +124,7 @@ impl Preparation {
                 self.visit_reserved_key(server, name, *meta)?;
             } else if meta.kind == Kind::Stream as u8 {
                 engine.erase_within(name)?;
-            } else if has_field_expiry(*meta) && !engine.has_source() {
+            } else if has_field_expiry(*meta) && engine.removes_expired_data() {
                 has_expired_fields |= server.with_access(|access| {
                     let key = access.key(space, shard_of(name, server.shards()), name);
                     server.field_expiry().hasten(access, &key, self.time_ms.min(engine.clock_ms()))
@@ -153,6 +161,7 @@ impl Preparation {
         let mut change = |erasure: &mut Erasure| {
             if erasure.number == number {
                 erasure.boundary = Some(boundary);
+                erasure.has_kept_expired = self.has_kept_expired;
                 erasure.once_until_ms = self.once_until_ms;
                 erasure.has_overlapped_move = group.epoch != erasure.epoch
                     || group.outgoing.is_some()

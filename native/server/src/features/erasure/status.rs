@@ -42,15 +42,25 @@ pub(super) fn is_settled(server: &Server, erasure: &Erasure, is_late: bool) -> b
     }
 }
 
-/// The rows of this group. There are none before its first erasure.
+/// The rows of this group.
 pub(crate) fn rows(server: &Server, access: &mut Access<'_>) -> Result<Vec<Row>, Fault> {
-    let Some(erasure) = Erasure::read(server.engine(), access)? else { return Ok(Vec::new()) };
+    let Some(erasure) = Erasure::read(server.engine(), access)? else {
+        // Without a row, a group that has missed the command would not show among the others.
+        return Ok(vec![kept("all files of this group", "you run FERRICSTORE.ERASE NOW")]);
+    };
     let mut rows = Vec::new();
     for (node, is_up) in nodes(server) {
         add_node(&mut rows, &erasure, &node, is_up);
     }
     if erasure.has_overlapped_move {
         rows.push(kept("moved slots", "you erase again while no slots are moving"));
+    }
+    if server.engine().has_source() {
+        let until =
+            "the source has erased, this server has caught up, and you erase here after that";
+        rows.push(kept("expired data, and deletions that the source has yet to send", until));
+    } else if erasure.has_kept_expired {
+        rows.push(kept("expired data", "you erase again while active expiry is on"));
     }
     add_readers(&mut rows, server, access, &erasure)?;
     if erasure.once_until_ms > 0 {
@@ -65,6 +75,13 @@ pub(crate) fn rows(server: &Server, access: &mut Access<'_>) -> Result<Vec<Row>,
         let until = archive_expiry(server, finished_ms);
         rows.push(kept(format!("archive {}", archiving.location), &until));
     }
+    // A restored, moved or replaced store leaves a prefix behind, of which no server knows.
+    if let Some(tier) = server.engine().cloud() {
+        let until = "you remove them by the manual's steps for a discarded copy's objects";
+        rows.push(kept(format!("unused prefixes in {}/tier/, if any", tier.location()), until));
+    }
+    let former = "former or disconnected nodes, standbys, replicas and buckets, if any";
+    rows.push(kept(former, "you erase or delete them; the server does not know them"));
     let end = finished_ms.map_or_else(|| "the erasure has ended".into(), show);
     let until = format!("you delete those from before {end}");
     rows.push(kept("backups, exports and volume snapshots", &until));
@@ -100,12 +117,17 @@ fn add_readers(
     for consumer in consumers::read_as(access, true)? {
         let name = String::from_utf8_lossy(&consumer.name);
         let (place, mut until) = match name.strip_prefix(CONSUMER_PREFIX) {
-            Some(name) => (format!("standby {name}"), "you run FERRICSTORE.ERASE there".to_owned()),
+            Some(name) => {
+                (format!("standby {name}"), "it has caught up, and you erase there".to_owned())
+            }
             None => (format!("consumer {name}"), "you erase what it has read".to_owned()),
         };
         let address = consumer.address(engine.timeline());
         if address.zip(boundary).is_some_and(|(address, boundary)| address < boundary.address) {
-            until += "; it holds the older log here until it reads on, or FERRICSTORE.CONSUMER DEL";
+            until = format!(
+                "{until}; it holds the older log here until it reads on, or until \
+                 FERRICSTORE.CONSUMER DEL {name}, after which it needs a full copy"
+            );
         }
         rows.push(kept(place, &until));
     }

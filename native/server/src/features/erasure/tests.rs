@@ -102,7 +102,7 @@ fn remove_elements(store: &mut Store, len: usize) {
 #[test]
 fn deleted_overwritten_and_flushed_keys_leave_neither_names_nor_values() {
     let mut store = open();
-    assert_eq!(store.say("FERRICSTORE.ERASE STATUS"), "");
+    assert!(store.say("FERRICSTORE.ERASE STATUS").contains("all files of this group state kept"));
     store.write("MSET secret1 a key secret2 kept 1; SELECT 1; SET secret3 secret4; SELECT 0");
     store.write(&format!("SET secret5 {}", "x".repeat(100_000)));
     store.fill(2);
@@ -234,7 +234,7 @@ fn a_consumer_keeps_its_events_and_is_named_until_it_has_read_them() {
     store.write("FERRICSTORE.ERASE START");
     run_until(&mut store, "waiting for consumers", |_| {});
     let status = store.say("FERRICSTORE.ERASE STATUS");
-    assert!(status.contains("consumer slow") && status.contains("holds the older log"), "{status}");
+    assert!(status.contains("consumer slow") && status.contains("CONSUMER DEL slow"), "{status}");
     assert!(!files_with(&store.disk, "secret").is_empty());
     store.write("FERRICSTORE.CONSUMER SET slow $");
     run_until(&mut store, "state erased", |_| {});
@@ -263,6 +263,21 @@ fn a_stored_reply_is_listed_until_it_is_flushed() {
     store.write("FERRICSTORE.ONCE FLUSH");
     erase_and_check(&mut store);
     assert!(!store.say("FERRICSTORE.ERASE STATUS").contains("stored by ONCE"));
+}
+
+#[test]
+fn the_status_does_not_claim_expired_data_that_could_not_be_removed() {
+    let mut store = open();
+    store.write("DEBUG SET-ACTIVE-EXPIRE 0; SET secret x PX 1; HSET hash secret x kept y");
+    store.write("HPEXPIRE hash 1 FIELDS 1 secret");
+    outlive_ttl(1);
+    store.write("FERRICSTORE.ERASE START");
+    run_until(&mut store, "state erased detail all that was deleted or overwritten here", |_| {});
+    assert!(store.say("FERRICSTORE.ERASE STATUS").contains("expired data state kept"));
+    store.write("DEBUG SET-ACTIVE-EXPIRE 1; FERRICSTORE.ERASE START");
+    run_until(&mut store, "state erased", |_| {});
+    assert_erased(&store);
+    assert!(!store.say("FERRICSTORE.ERASE STATUS").contains("expired data"));
 }
 
 #[test]
