@@ -62,14 +62,15 @@ defmodule FerricStore.Store.Audit do
     _request = :gen_server.send_request(owner, :await)
     Names.register(store, __MODULE__, self())
     :timer.send_interval(@interval, :write)
-    {:ok, attach(%{store: store, owner: owner, handle: nil, sink: sink, counts: %{}})}
+
+    {:ok,
+     attach(%{store: store, owner: owner, handle: nil, sink: sink, counts: %{}, diverted: 0})}
   end
 
   @impl GenServer
   def handle_call({:record, text}, _from, state) do
     state = state |> attach() |> write()
-    write([{System.os_time(:millisecond), text}], state.sink)
-    {:reply, :ok, state}
+    {:reply, :ok, write(state, [{System.os_time(:millisecond), text}])}
   end
 
   def handle_call({:count, text}, _from, state),
@@ -94,21 +95,27 @@ defmodule FerricStore.Store.Audit do
     queued = if state.handle, do: Native.audit(state.handle), else: []
     now = System.os_time(:millisecond)
     counted = for {text, count} <- state.counts, do: {now, "#{text} count=#{count}"}
-    write(queued ++ counted, state.sink)
-    %{state | counts: %{}}
+    write(%{state | counts: %{}}, queued ++ counted)
   end
 
-  defp write([], _sink), do: :ok
+  defp write(%{diverted: 0} = state, []), do: state
 
-  defp write(events, :log) do
+  defp write(%{sink: :log} = state, events) do
     for {_time, text} <- events, do: Logger.notice("audit: " <> text)
+    state
   end
 
-  defp write(events, path) do
-    with {:error, reason} <- append(path, Enum.map(events, &line/1)) do
-      Logger.error(
-        "cannot write #{length(events)} audit events to #{path}: #{:file.format_error(reason)}"
-      )
+  defp write(%{sink: path, diverted: diverted} = state, events) do
+    gap = {System.os_time(:millisecond), "diverted events count=#{diverted}"}
+
+    case append(path, Enum.map(if(diverted > 0, do: [gap | events], else: events), &line/1)) do
+      :ok ->
+        %{state | diverted: 0}
+
+      {:error, reason} ->
+        cause = "cannot write to #{path}: #{:file.format_error(reason)}"
+        for {_time, text} <- events, do: Logger.error("#{cause}; audit: #{text}")
+        %{state | diverted: diverted + length(events)}
     end
   end
 
@@ -124,7 +131,7 @@ defmodule FerricStore.Store.Audit do
   defp restrict(path) do
     with {:ok, directory} <- File.stat(Path.dirname(path)),
          {:ok, file} <- File.stat(path) do
-      allowed = if Bitwise.band(directory.mode, 0o2000) == 0, do: 0o600, else: 0o660
+      allowed = if Bitwise.band(directory.mode, 0o2000) == 0, do: 0o600, else: 0o640
       File.chmod(path, Bitwise.band(file.mode, allowed))
     end
   end

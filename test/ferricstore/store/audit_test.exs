@@ -61,6 +61,22 @@ defmodule FerricStore.Store.AuditTest do
     wait_until(fn -> File.read!(path) =~ ~s(ran config set "timeout") end)
   end
 
+  test "events go to the server's log while the file cannot be written, and the gap is marked" do
+    path = Path.join(temporary_directory(), "audit")
+    store = start_store(audit: path)
+    File.rm!(path)
+    File.mkdir!(path)
+
+    assert ExUnit.CaptureLog.capture_log(fn ->
+             :ok = FerricStore.command(store, ["FLUSHALL"])
+             Store.Audit.record(store, "during")
+           end) =~ "illegal operation on a directory; audit: ran flushall"
+
+    File.rmdir!(path)
+    Store.Audit.record(store, "afterwards")
+    assert File.read!(path) =~ ~r/\A\S+ diverted events count=2\n\S+ afterwards\n\z/
+  end
+
   test "a store does not open when its audit file cannot be written" do
     Process.flag(:trap_exit, true)
     directory = temporary_directory()
