@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 
+use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Access, Engine, Key, Meta, Op, ReadError, Source, WriteError};
 use xxhash_rust::xxh3::Xxh3;
 
@@ -329,4 +330,14 @@ pub fn random_step(rng: &mut Rng, model: &Lists, number: u64) -> Step {
             Step::Put { key: rng.below(KEYS), list: list(rng, number), expiry_ms }
         }
     }
+}
+
+/// Closes a store, and returns its disk as of a checkpoint just before, because closing replaces
+/// scattered deltas by a new base.
+pub fn close_keeping_deltas(engine: &Engine, io: &SimIo) -> SimIo {
+    assert!(super::wait(engine, engine.written()));
+    super::watch::checkpoint(engine).expect("a checkpoint");
+    let disk = io.snapshot();
+    engine.close().expect("close");
+    disk
 }

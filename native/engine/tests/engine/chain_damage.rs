@@ -12,7 +12,9 @@ use ferric_engine::tools::{ChangedKey, CheckReport, KeyLoss, Settings, check, sa
 use ferric_engine::{Engine, ManualClock, Options, ReadError};
 use ferric_test_support::{Receive, eventually, wait_until};
 
-use crate::common::chains::{Change, Lists as Model, Step, execute, get, name};
+use crate::common::chains::{
+    Change, Lists as Model, Step, close_keeping_deltas, execute, get, name,
+};
 use crate::common::disk::{RecordLocation, bytes, overwrite, records};
 use crate::common::list::Lists;
 use crate::common::{NOW, quiet, simulated, wait};
@@ -86,7 +88,8 @@ fn sample() -> (SimIo, Model) {
     for n in 0..4u8 {
         crate::common::put(&engine, &[b'f', n], &[n; 60_000]).expect("put");
     }
-    engine.close().expect("close");
+    let io = close_keeping_deltas(&engine, &io);
+    open(&io).close().expect("close");
     (io, model)
 }
 

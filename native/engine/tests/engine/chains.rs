@@ -9,7 +9,9 @@ use std::sync::atomic::Ordering;
 use ferric_engine::io::sim::{Fault, SimIo};
 use ferric_engine::{Engine, Options};
 
-use crate::common::chains::{Change, Lists as Model, SHARED, Step, execute, random_step};
+use crate::common::chains::{
+    Change, Lists as Model, SHARED, Step, close_keeping_deltas, execute, random_step,
+};
 use crate::common::rng::Rng;
 use crate::common::watch::{
     CrashChecker, SMALL_BUDGET, assert_no_failures, checkpoint, merge, open, with_lists,
@@ -234,7 +236,7 @@ fn compaction_waits_for_space_in_the_log() {
     let _simulation = simulated();
     let io = SimIo::new();
     let (engine, model) = with_garbage(&io, 6, 50);
-    engine.close().expect("close");
+    let io = close_keeping_deltas(&engine, &io);
     let options = with_lists(quiet(Arc::new(io.clone())));
     // Less than two of the bases at a time.
     let options = Options { shards: 2, max_undurable: 12 << 10, ..options };
