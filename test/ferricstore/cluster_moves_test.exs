@@ -207,7 +207,7 @@ defmodule FerricStore.ClusterMovesTest do
     begin_slow_move(nodes)
     :peer.stop(new)
     assert {{:error, reason}, _output} = cluster(old, ~w(remove-group 1 --force --yes))
-    assert reason =~ "run `cluster move --abort` first"
+    assert reason =~ "run `FerricStore.Cluster.abort_move/1` first"
     assert {:ok, _output} = cluster(old, ~w(move --abort))
     assert {:ok, _output} = cluster(old, ~w(remove-group 1 --force --yes))
     assert_has_all_keys(old)

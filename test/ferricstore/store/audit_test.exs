@@ -62,6 +62,8 @@ defmodule FerricStore.Store.AuditTest do
   end
 
   test "events go to the server's log while the file cannot be written, and the gap is marked" do
+    Logger.put_module_level(Store.Audit, :error)
+    on_exit(fn -> Logger.delete_module_level(Store.Audit) end)
     path = Path.join(temporary_directory(), "audit")
     store = start_store(audit: path)
     File.rm!(path)
