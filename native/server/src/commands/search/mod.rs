@@ -200,9 +200,11 @@ fn fault_of(
             let percent = (building.fraction() * 100.0) as u32;
             format!("TRYAGAIN index {name} is being built ({percent} % done)").into()
         }
+        // For a built index, the wait ends with the indexer's round.
+        Stop::InUse if has_time => wait_for_build(ctx, live, deadline),
         Stop::Changed if has_time => Fault::Rerun(Rerun::Contended),
         Stop::Fault(Fault::Rerun(Rerun::Contended)) if !has_time => timed_out(),
-        Stop::Changed | Stop::TimedOut => timed_out(),
+        Stop::Changed | Stop::InUse | Stop::TimedOut => timed_out(),
         Stop::Fault(fault) => fault,
     }
 }

@@ -42,6 +42,9 @@ pub enum Stop {
     Building(Building),
     /// The document of a hit is newer than the index, or the index has been rebuilt.
     Changed,
+    /// Another thread has the index. It may be waiting for a read from disk, which cannot complete
+    /// while the query's transaction has the shards.
+    InUse,
     TimedOut,
     Fault(Fault),
 }
@@ -232,7 +235,7 @@ impl LiveIndex {
         self.transactions.fetch_add(1, Relaxed);
         let contents = self.contents.try_write_for(TRANSACTION_TIMEOUT);
         self.transactions.fetch_sub(1, Relaxed);
-        let mut contents = contents.ok_or(Fault::Rerun(Rerun::Contended))?;
+        let mut contents = contents.ok_or(Stop::InUse)?;
         let uncommitted = Uncommitted { live: self, keys: &written };
         uncommitted.add_to_backlog();
         let drained = self.drain(&mut contents, access, request, usize::MAX);
