@@ -139,9 +139,10 @@ def security(network: Network, pages: dict[str, Page]) -> None:
     [users], [tokens] = page.section("Users"), page.section("Tokens")
     created, refusal, saved = send(users.text)
     assert created == saved == "OK" and "price:1" in refusal, (created, refusal, saved)
-    create, revoke = tokens.text.splitlines()
+    create, listing, revoke = tokens.text.splitlines()
     [token] = send(create)
     assert send(f"AUTH {token}") == ["OK"]
+    assert "shop" in send(listing)
     send(revoke.replace("fst_…", token))
     assert send(f"AUTH {token}")[0].startswith("WRONGPASS")
     [limited] = page.section("Limit a user to some databases")
