@@ -171,11 +171,6 @@ impl Device {
         (depth, state.average)
     }
 
-    /// How long a write takes that does not queue.
-    pub(super) fn lowest(&self) -> Duration {
-        self.0.lock().lowest
-    }
-
     /// Whether background work has to go in small steps, because commits share a slow disk with it.
     pub(super) fn is_contended(&self) -> bool {
         let state = self.0.lock();

@@ -33,7 +33,8 @@ impl Committer {
         let is_awaited = self.log.durability == Durability::Quorum;
         let can_overlap =
             || self.current.as_ref().is_some_and(|(_, it)| self.writer.accepts(&**it));
-        if depth > 1 && is_awaited && can_overlap() { depth } else { 1 }
+        let is_filled = self.log.defers_syncs() && self.log.async_share.fills_frames();
+        if depth > 1 && is_awaited && !is_filled && can_overlap() { depth } else { 1 }
     }
 
     /// Whether a client's thread should leave this sync to the committer's thread.

@@ -78,7 +78,7 @@ impl Log {
         let bytes = run.last.end() - run.start;
         self.device.note_write(bytes, began);
         if self.defers_syncs() {
-            self.async_share.note_write(bytes, time::since(began), self.device.lowest());
+            self.async_share.note_write(bytes, time::since(began));
         }
     }
 }

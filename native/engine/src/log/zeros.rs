@@ -9,7 +9,7 @@ use std::ops::Range;
 use crate::base::tuning::Tuning;
 
 /// Up to this average size of frames, zeros cost the disk less than the journal does.
-const SMALL_FRAME_BYTES: u64 = 64 << 10;
+pub(super) const SMALL_FRAME_BYTES: u64 = 64 << 10;
 /// The same if frames have to wait while the zeros are written.
 const SMALL_WAITING_FRAME_BYTES: u64 = 32 << 10;
 /// A larger frame counts as this size, so that a bulk load is forgotten after some thirty commits.
