@@ -92,7 +92,7 @@ def start_systems(
     cleanup: ExitStack, options: Namespace, layout: Layout, rows: list[Row]
 ) -> dict[str, System]:
     systems: dict[str, System] = {}
-    for name, program in ((tables.OURS, options.server), ("baseline", options.baseline)):
+    for name, program in ((tables.OURS, options.server), (tables.BASELINE, options.baseline)):
         if program:
             systems[name] = Release(cleanup, options, program, layout.nodes, layout.is_delayed)
     if options.io == "posix":
@@ -112,7 +112,7 @@ def start_systems(
 
 def takes_part(name: str, row: Row) -> bool:
     if row.is_cache:
-        return name in (tables.OURS, ASYNC, "baseline")
+        return name in (tables.OURS, ASYNC, tables.BASELINE)
     return {ASYNC: False, BARE_LOG: row in SETS, REDIS: not row.needs_cluster()}.get(name, True)
 
 

@@ -51,6 +51,7 @@ ROWS = [
     Row("half load snapshot", 50, 1000, is_half_load=True, event="snapshot"),
     Row("cache c50", 50, is_cache=True),
     Row("cache c50 pipelined", 50, 16, is_cache=True),
+    Row("cache 1 KB", 50, 16, 1000, is_cache=True),
 ]
 QUEUE = Row("queue", 4, 1000)
 

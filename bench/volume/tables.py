@@ -6,6 +6,7 @@ from statistics import median
 from rows import PIPELINED, SETS, Row, Run
 
 OURS = "FerricStore"
+BASELINE = "baseline"
 COLUMNS = {
     "rate": "SETs/s",
     "p50": "p50 ms",
@@ -58,7 +59,10 @@ def quotients(results: Results, commit_ms: float) -> Iterator[tuple[Row, str, li
             yield row, f"p50 / {commit_ms:.2f} ms", [run["p50"] / commit_ms for run in runs]
         elif row.is_cache:
             label = f"p99 of the synced writes / {commit_ms:.2f} ms"
-            yield row, label, [run["queue_p99"] / commit_ms for run in runs]
+            for name, suffix in ((OURS, ""), (BASELINE, f", {BASELINE}")):
+                if name in servers:
+                    values = [run["queue_p99"] / commit_ms for run in servers[name]]
+                    yield row, label + suffix, values
         elif row.is_half_load:
             yield row, "p99.9 / p50", [run["p999"] / run["p50"] for run in runs]
         elif row.event == "bulk" and steady in rates:
