@@ -541,9 +541,10 @@ impl Engine {
         self.sweeper.hold()
     }
 
-    /// The memory budget, in bytes; `u64::MAX` without one.
+    /// The configured memory budget, in bytes; `u64::MAX` without one. It does not follow
+    /// [`Options::affordable_memory`], so that limits can be derived from it.
     pub fn max_memory(&self) -> u64 {
-        self.core.residency.memory().max()
+        self.core.residency.memory().configured()
     }
 
     /// Changes the memory budget. The log's buffers keep the size chosen for the initial budget.

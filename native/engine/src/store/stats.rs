@@ -81,7 +81,7 @@ pub struct Stats {
     pub buffer_bytes: u64,
     /// Bytes of mapped segment files.
     pub mapped_bytes: u64,
-    /// Memory budget, `u64::MAX` without one.
+    /// Memory budget, less what it has given up to the rest of the container; `u64::MAX` without one.
     pub max_memory: u64,
     /// Memory of the read cache.
     pub cache_bytes: u64,

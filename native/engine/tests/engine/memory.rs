@@ -120,6 +120,20 @@ fn the_index_is_packed_when_it_stops_growing_and_admits_no_more_keys_for_that() 
 }
 
 #[test]
+fn the_configured_budget_stays_while_caches_give_way_to_the_application() {
+    const MIB: u64 = 1 << 20;
+    let _simulation = simulated();
+    let mut options = quiet(Arc::new(SimIo::new()));
+    options.max_memory = 600 * MIB;
+    options.affordable_memory = Some(Arc::new(|own| own + 100 * MIB));
+    let engine = Engine::open(options).expect("it opens");
+    // Search indexes are the store's own memory, not the application's.
+    engine.set_external_memory(200 * MIB);
+    await_state(&engine, |engine| (300..350).contains(&(engine.stats().max_memory / MIB)));
+    assert_eq!(engine.max_memory(), 600 * MIB);
+}
+
+#[test]
 fn an_idle_store_frees_the_garbage_in_its_open_segment() {
     let _simulation = simulated();
     let clock = Arc::new(ManualClock::new(NOW));

@@ -69,7 +69,7 @@ impl Core {
         let idle = self.log.buffers.trim(self.residency.memory().max(), size, time::now());
         let open = open.iter().map(taken).sum::<u64>().min(max_open) + idle;
         let (index, object_uses, fetched) = self.measure_shards();
-        if index > self.residency.memory().max() {
+        if index > self.residency.memory().configured() {
             self.health.log_once().log(Level::Error, INDEX_TOO_LARGE);
         }
         let left = self.residency.memory().max().saturating_sub(index + open + OVERHEAD_BYTES);
@@ -112,7 +112,7 @@ impl Core {
         let segments = self.log.segments.usage(self.log.written());
         let cached = self.residency.chunks().allocated() + self.collections.objects().heap.used();
         let resident = index + idle + segments.buffer_bytes + segments.mapped_bytes + cached;
-        self.residency.give_way(resident);
+        self.residency.give_way(resident + account.bytes(Purpose::Search));
         account.note_round(self.residency.memory().max(), index + open + OVERHEAD_BYTES, resident);
     }
 
@@ -154,8 +154,9 @@ impl Core {
                 keys += space.index.len();
             }
         }
+        let pressure = self.residency.account().pressure(0);
         // Recovery builds unpacked tables, so packing must not admit more keys.
-        self.residency.memory().note_index(bytes + saved, keys);
+        self.residency.memory().note_index(bytes + saved, keys, pressure);
         // Asking for a tally must not get new keys refused.
         bytes += tallies;
         (bytes, self.collections.objects().uses.load(Ordering::Relaxed), fetched)
