@@ -8,8 +8,6 @@ use crate::keyspace::paged::PageId;
 use crate::store::access::{Access, NumberedPage, Op};
 use crate::store::core::Core;
 
-const MAX_WAITS: u32 = 8;
-
 /// See [`crate::Engine::rewrite_pages`].
 pub(crate) fn rewrite(
     core: &Core,
@@ -20,23 +18,18 @@ pub(crate) fn rewrite(
     for &(number, value) in pages {
         let name = keys::of_page(PageId { family, number });
         let key = access.key(core.page_space(), core.shard_of(&name), &name);
-        for attempt in 0.. {
+        let put_if_present = |access: &mut Access<'_>| {
             let mut locked = access.acquire(&key).map_err(ReadError::from)?;
             match locked.exists(&key) {
-                Ok(false) => {}
+                Ok(false) => Ok(()),
                 Ok(true) | Err(ReadError::Damaged) => {
-                    locked.write(&[Op::Put { key, meta: Meta::default(), value }])?;
+                    locked.write(&[Op::Put { key, meta: Meta::default(), value }])
                 }
-                // Starting over for each cold name would write the earlier pages again and again.
-                Err(ReadError::Cold) if attempt < MAX_WAITS => {
-                    drop(locked);
-                    access.wait_for_missing(attempt);
-                    continue;
-                }
-                Err(error) => return Err(error.into()),
+                Err(error) => Err(error.into()),
             }
-            break;
-        }
+        };
+        // Starting over for each cold name would write the earlier pages again and again.
+        access.retry_while(|error| *error == WriteError::Cold, put_if_present)?;
     }
     Ok(())
 }
