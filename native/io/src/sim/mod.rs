@@ -359,11 +359,11 @@ impl Io for SimIo {
         })
     }
 
-    /// Its reads are calls like any other, made by the thread that submits them.
     fn write_queue(&self) -> Option<Box<dyn super::WriteQueue>> {
         Some(self.open_queue())
     }
 
+    /// Its reads are calls like any other, made by the thread that submits them.
     fn reader(&self, depth: usize) -> Result<Box<dyn BatchReader>> {
         Ok(Box::new(ImmediateReader::new(depth)))
     }

@@ -169,7 +169,7 @@ impl<'e> Access<'e> {
     pub(super) fn hold_and_lock(&mut self, keys: &[Hint]) -> Result<LockedShards<'e>, Contended> {
         let keys: Keys = keys.iter().map(|key| (key.shard, key.hash)).collect();
         let numbers = shards_of(&keys);
-        let reverts = self.open_transaction().pauses;
+        let reverts = self.open_transaction().reverts;
         let held = self.held_keys();
         let new: Keys = keys.iter().copied().filter(|key| !held.keys.contains(key)).collect();
         let count = held.keys.len() + new.len();

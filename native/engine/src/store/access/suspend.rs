@@ -7,7 +7,7 @@
 use super::flush_swap::Arrangement;
 use super::pending::Pending;
 use super::pending_memory::PendingMemory;
-use super::transaction::MAX_TENTATIVE_PAUSES;
+use super::transaction::MAX_TENTATIVE_REVERTS;
 use super::{Access, Key};
 use crate::format::error::ReadError;
 
@@ -41,7 +41,7 @@ impl Access<'_> {
         transaction.bytes = writes.bytes;
         transaction.memory = writes.memory;
         transaction.patched = Some(Vec::new());
-        transaction.pauses = MAX_TENTATIVE_PAUSES;
+        transaction.reverts = MAX_TENTATIVE_REVERTS;
     }
 
     /// Takes the writes out of a resumed transaction, which then has to be rolled back.

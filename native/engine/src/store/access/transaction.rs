@@ -38,9 +38,9 @@ use crate::store::core::Core;
 
 /// Maximum bytes of pending writes: they have to fit into one batch of the log.
 const MAX_PENDING: usize = 1 << 30;
-/// After this many pauses a transaction copies objects instead of changing them in place: each
-/// pause reverts its tentative changes, and the next read applies them all again.
-pub(super) const MAX_TENTATIVE_PAUSES: u32 = 4;
+/// After this many reverts a transaction copies objects instead of changing them in place: each
+/// release of its locks reverts its tentative changes, and the next read applies them all again.
+pub(super) const MAX_TENTATIVE_REVERTS: u32 = 4;
 /// A resumed transaction copies a larger object only on a thread that may block.
 const MAX_QUICK_COPY_BYTES: usize = 64 << 10;
 /// A transaction that has used more keys than this reserves its whole shards.
@@ -70,14 +70,15 @@ pub(super) struct Transaction<'e> {
     used: Option<Vec<u32>>,
     /// Whether it has borrowed objects, and how often it has returned some to release its locks.
     has_tentative: bool,
-    pub(super) pauses: u32,
+    pub(super) reverts: u32,
     /// A command needed a shard that is not locked, or a key that a long command has reserved.
     widen: bool,
     has_met_reserved_key: bool,
-    /// Others have been able to use keys that it had yet to use, and one has done so at a later time.
+    /// Others have been able to use keys that it had yet to use.
     pub(super) has_shared_shards: bool,
     /// The clock had advanced when it exchanged its keys for shards.
     pub(super) has_locked_late: bool,
+    /// A command with a later time may have used one of its keys before it did.
     follows_later_command: bool,
     /// Its commit has been refused for that reason.
     is_outdated: bool,
@@ -116,7 +117,7 @@ impl<'e> Transaction<'e> {
             taken: Vec::new(),
             used,
             has_tentative: false,
-            pauses: 0,
+            reverts: 0,
             widen: false,
             has_met_reserved_key: false,
             has_shared_shards: false,
@@ -213,7 +214,7 @@ impl<'e> Transaction<'e> {
     /// Releases the held keys, whose shards stay locked from now on.
     pub(super) fn exchange_keys_for(&mut self, shards: LockedShards<'e>) {
         self.shards = shards;
-        self.pauses = 0;
+        self.reverts = 0;
         if let (Some(held), Some(used)) = (self.held.take(), &mut self.used) {
             used.extend(held.hashes());
         }
@@ -258,7 +259,7 @@ impl<'e> Transaction<'e> {
     /// Reverts the objects that were changed in place, and returns them to their chains.
     fn revert_tentative(&mut self, now_s: u32) {
         if std::mem::take(&mut self.has_tentative) {
-            self.pauses += 1;
+            self.reverts += 1;
             self.pending
                 .take_all_tentative()
                 .for_each(|tentative| tentative.end(&mut self.shards, now_s));
@@ -647,7 +648,7 @@ impl<'e> Locked<'_, 'e> {
         // A long value may get its first delta.
         let found = self.decode(key, found)?;
         let handle = found.handle().ok_or(ReadError::Damaged)?;
-        let may_borrow = self.transaction().pauses < MAX_TENTATIVE_PAUSES;
+        let may_borrow = self.transaction().reverts < MAX_TENTATIVE_REVERTS;
         let applied = match may_borrow.then(|| self.space_mut(key).chains.lend(handle)).flatten() {
             Some((stamp, object)) => {
                 self.transaction().has_tentative = true;

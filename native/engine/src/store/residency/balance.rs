@@ -6,8 +6,9 @@
 //! quarter of the records' share, since recent writes are often read soon. The read cache gets the
 //! other three quarters: it keeps the records in use, wherever they were written.
 
-use crate::base::sort::sort_by_key;
 use std::cmp::Reverse;
+
+use crate::base::sort::sort_by_key;
 
 /// When not all segments fit, the newest get the remaining bytes divided by this.
 const WARM_DIVISOR: u64 = 4;
