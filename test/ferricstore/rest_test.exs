@@ -34,6 +34,14 @@ defmodule FerricStore.RESTTest do
              {200, ~S({"result":"OK"})}
   end
 
+  test "a write with thousands of arguments runs after the transaction that it waits for" do
+    {store, port} = start()
+    # An exclusive turn on the key, which expires after a second.
+    :ok = FerricStore.command(store, ~w(FERRICSTORE.WATCH list 1000 1))
+    push = ~s(["RPUSH", "list", #{Enum.join(1..2_000, ",")}])
+    assert post(port, "/", push) == {200, ~S({"result":2000})}
+  end
+
   test "an index is created and searched" do
     {_store, port} = start()
     assert {200, _} = post(port, "/", ~S(["HSET", "a", "text", "green tea"]))

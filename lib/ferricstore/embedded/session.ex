@@ -328,7 +328,7 @@ defmodule FerricStore.Embedded.Session do
   # Without a reply, the command waits for those of other clients. A delayed login is repeated by
   # its caller, which reports the delay.
   defp settle({nil, _position, {:sleep, milliseconds}}, {_, _, _, session} = place, arguments)
-       when hd(arguments) != "AUTH" do
+       when not is_list(arguments) or hd(arguments) != "AUTH" do
     Process.sleep(Deadline.limit(milliseconds))
     end_if_hung_up(session)
     if Deadline.passed?(), do: abandon(place), else: call(place, arguments)
