@@ -87,12 +87,10 @@ defmodule FerricStore.MixProject do
   # releases, or Debian's where Hex cannot be reached. `compile: "true"` runs the shell's `true`, which
   # leaves Mix with nothing to build. An application may have its own libraries, or none.
   defp deps do
-    cond do
-      checkout?() ->
-        for name <- @libraries, do: {name, path: library_path(name), compile: "true"}
-
-      true ->
-        Enum.flat_map(@optional, &optional/1)
+    if checkout?() do
+      for name <- @libraries, do: {name, path: library_path(name), compile: "true"}
+    else
+      Enum.flat_map(@optional, &optional/1)
     end
   end
 

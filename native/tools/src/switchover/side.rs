@@ -53,7 +53,8 @@ impl Side {
         let mut side = Side { address: endpoint.to_string(), connection, is_ferricstore: false };
         let info = side.ask(&["INFO"])?;
         if groups::is_sharded(&text(&info)) {
-            return Err(format!("{side} is sharded, and a follower has only one group's keys; leave it with `export`").into());
+            let why = "a follower has only one group's keys; leave it with `export`";
+            return Err(format!("{side} is sharded, and {why}").into());
         }
         side.is_ferricstore = text(&info).contains("ferricstore_version:");
         Ok(side)
