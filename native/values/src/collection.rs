@@ -280,7 +280,7 @@ impl ValueChange {
 
     /// Replaces the key's value with the image that a delta of `delta_len` bytes has made of it.
     #[inline]
-    pub fn put_changed(meta: Meta, image: Vec<u8>, delta_len: usize) -> ValueChange {
+    fn put_changed(meta: Meta, image: Vec<u8>, delta_len: usize) -> ValueChange {
         let is_small_change = is_small_change(image.len(), delta_len);
         ValueChange::Put { meta, image, object: None, is_small_change }
     }

@@ -1,4 +1,5 @@
-//! In-place changes to strings. One that is long or changes often logs only the bytes that differ.
+//! In-place changes to strings. A long string logs only the bytes that differ. A short one logs
+//! all, however often it changes, because the change feed promises its value.
 
 use std::any::Any;
 
@@ -74,7 +75,7 @@ pub fn overwritten_at(
     for (offset, bytes) in std::iter::once((0, value)).chain(writes()) {
         image[offset..offset + bytes.len()].copy_from_slice(bytes);
     }
-    Ok(ValueChange::put_changed(meta_with(RAW, expiry_ms), image, written))
+    Ok(ValueChange::put_image(meta_with(RAW, expiry_ms), image))
 }
 
 /// The number of bytes that a change must copy because the string is shared.

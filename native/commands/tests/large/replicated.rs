@@ -96,17 +96,18 @@ fn a_follower_gets_changes_of_large_strings_in_every_format() {
 }
 
 #[test]
-fn a_follower_gets_the_deltas_of_short_values_in_every_format() {
+fn a_follower_gets_the_deltas_of_small_collections_in_every_format() {
     let _shared = meter::shared();
     for format in [Format::V4, Format::V5, Format::V6] {
         let (mut leader, cluster) = node(format);
         let (mut follower, _) = node(format);
         leader.engine().lead(1).expect("an empty log");
-        leader.run(&format!("SET text {:0600}", 0));
+        leader.run(&format!("HSET hash long {:0600}", 0));
         leader.run(&format!("RPUSH list {:0600}", 0));
-        let contents = |store: &mut Store| [store.run("GET text"), store.run("LRANGE list 0 -1")];
+        let contents =
+            |store: &mut Store| [store.run("HGETALL hash"), store.run("LRANGE list 0 -1")];
         for n in 0..100 {
-            leader.run(&format!("APPEND text {n}"));
+            leader.run(&format!("HSET hash short {n}"));
             leader.run(&format!("LPUSH list {n}"));
             let bytes = replicate(&leader, &cluster, &follower);
             if n == 30 {

@@ -46,6 +46,19 @@ fn each_kind_of_write_has_its_event() {
 }
 
 #[test]
+fn a_short_string_has_its_value_in_each_event_however_often_it_changes() {
+    let mut store = open(SimIo::new());
+    let mut value = "x".repeat(900);
+    store.write(&format!("SET k {value}"));
+    let mut cursor = store.cursor();
+    for change in ["APPEND k y", "SETRANGE k @ y", "BITFIELD k SET u8 #@ 121"].repeat(10) {
+        store.write(&change.replace('@', &value.len().to_string()));
+        value.push('y');
+        assert_eq!(store.events(&mut cursor, ""), format!("set 0 k string nil {value}, |"));
+    }
+}
+
+#[test]
 fn old_frames_name_the_databases_of_their_time() {
     let mut store = open(SimIo::new());
     store.write("SET a 0; FLUSHDB; SWAPDB 0 5");

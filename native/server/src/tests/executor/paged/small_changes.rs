@@ -1,4 +1,4 @@
-//! Short values that change often.
+//! Small collections that change often.
 
 use ferric_runtime::sim;
 
@@ -7,10 +7,7 @@ use super::store::Store;
 const CHANGES: u64 = 100;
 
 /// Commands that create about 900 bytes at `@`, and that change them. `#` is a counter.
-const CASES: [(&str, &str); 9] = [
-    ("SET k @", "APPEND k #"),
-    ("SET k @", "SETRANGE k 5 #"),
-    ("SET k @", "BITFIELD k SET u8 0 #"),
+const CASES: [(&str, &str); 6] = [
     ("RPUSH k @ a b;RPUSH l @", "RPUSH k #;LMOVE k l RIGHT LEFT;LPOP l"),
     ("HSET k long @", "HSET k short #"),
     ("SADD k @", "SADD k #;SREM k #"),
@@ -57,9 +54,10 @@ fn a_short_value_that_changes_often_logs_its_changes_and_counts_as_one_record() 
 #[test]
 fn a_value_stays_a_record_if_it_is_tiny_or_its_changes_are_few_or_large() {
     sim::run(1, || {
-        let mut store = store_with("SET few @;APPEND few a;APPEND few b;APPEND few c");
+        let mut store = store_with("RPUSH few @;RPUSH few a;RPUSH few b;RPUSH few c");
+        store.run(&format!("HSET tiny long {:0200}", 0));
         for n in 0..CHANGES {
-            run_all(&mut store, &format!("SETRANGE tiny 200 {n};HSET large f @{n}"));
+            run_all(&mut store, &format!("HSET tiny short {n};HSET large f @{n}"));
         }
         assert_eq!(store.stats().objects, 0);
     });
@@ -68,10 +66,10 @@ fn a_value_stays_a_record_if_it_is_tiny_or_its_changes_are_few_or_large() {
 #[test]
 fn a_short_value_with_many_deltas_gets_new_bases() {
     sim::run(1, || {
-        let mut store = store_with("SET k @");
-        (0..5 * CHANGES).for_each(|n| _ = store.run(&format!("SETRANGE k 0 {n}")));
+        let mut store = store_with("HSET k long @");
+        (0..5 * CHANGES).for_each(|n| _ = store.run(&format!("HSET k short {n}")));
         // A load reads only the deltas since the last base.
         assert!(store.stats().base_rewrites >= 5);
-        assert_eq!(store.reopened().number("STRLEN k"), 900);
+        assert_eq!(store.reopened().number("HSTRLEN k long"), 900);
     });
 }
