@@ -4,7 +4,7 @@
 //! replace a newer one. Nor may it be dropped, because other clients close right after sending. So
 //! later commands on the same keys wait for it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -146,7 +146,7 @@ pub struct Orphans {
 #[derive(Default)]
 struct Table {
     entries: BTreeMap<Ticket, Vec<Option<u64>>>,
-    by_key: std::collections::BTreeSet<(Option<u64>, Ticket)>,
+    by_key: BTreeSet<(Option<u64>, Ticket)>,
     by_client: HashMap<u64, Ticket>,
     /// Those that have a script to run, with the time at which they were closed.
     scripts: BTreeMap<Ticket, (Instant, Kind)>,
@@ -156,6 +156,7 @@ struct Table {
 pub struct Orphan {
     clients: Arc<Clients>,
     id: u64,
+    ticket: Ticket,
 }
 
 impl Orphan {
@@ -173,7 +174,7 @@ impl Orphan {
         table.entries.insert(ticket, entries);
         table.by_client.insert(client.id, ticket);
         table.scripts.extend(keys.script.map(|kind| (ticket, (time::now(), kind))));
-        let orphan = Arc::new(Orphan { clients: Arc::clone(clients), id: client.id });
+        let orphan = Arc::new(Orphan { clients: Arc::clone(clients), id: client.id, ticket });
         *client.orphan.lock() = Arc::downgrade(&orphan);
         Some(orphan)
     }
@@ -182,7 +183,11 @@ impl Orphan {
 impl Drop for Orphan {
     fn drop(&mut self) {
         let mut table = self.clients.orphans.table.write();
-        let Some(ticket) = table.by_client.remove(&self.id) else { return };
+        let ticket = self.ticket;
+        // A session that ends on another thread may have registered its client again.
+        if table.by_client.get(&self.id) == Some(&ticket) {
+            table.by_client.remove(&self.id);
+        }
         table.scripts.remove(&ticket);
         for key in table.entries.remove(&ticket).unwrap_or_default() {
             table.by_key.remove(&(key, ticket));
@@ -224,5 +229,26 @@ impl Orphans {
     pub fn has_new_before(&self, known: u64, client: &Client) -> bool {
         let earlier = ..(client.last_ms.load(Relaxed), 0);
         self.are_any() && self.table.read().entries.range(earlier).any(|(it, _)| it.1 >= known)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{local_peer, users};
+
+    #[test]
+    fn two_overlapping_orphans_of_one_client_both_release_their_keys() {
+        let clients = Arc::new(Clients::default());
+        let [closed, later] =
+            [1, 2].map(|id| Client::new(id, local_peer(1), 0, 2, users().default()));
+        let mut keys = Footprint::default();
+        keys.add_input(b"SET k v\r\n");
+        for orphan in [(); 2].map(|()| Orphan::new(&clients, &closed, &keys)) {
+            assert!(clients.orphans.precede(&later, &keys));
+            drop(orphan);
+        }
+        assert!(!clients.orphans.precede(&later, &keys));
+        assert!(!clients.orphans.are_any());
     }
 }
