@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_engine::account::Purpose;
-use ferric_engine::sort::sort_by_key;
 
 use crate::base::control::Control;
 use crate::node::buffers::charge_all;
@@ -100,7 +99,8 @@ impl Server {
         let (gone, mut others): (Vec<_>, Vec<_>) = clients.into_iter().partition(must_disconnect);
         if limit > 0 {
             others.retain(|client| client.peer.transport != Transport::Embedded);
-            sort_by_key(&mut others, |client| client.memory());
+            // Other threads change the sizes, and a sort may panic if its keys change.
+            others.sort_by_cached_key(|client| client.memory());
         }
         let mut total: usize = others.iter().map(|client| client.memory()).sum();
         let mut evicted = Vec::new();
