@@ -93,7 +93,7 @@ impl Sources<'_, '_, '_> {
             let source = self.source(input)?;
             loop {
                 let step = MEMBERS_PER_STEP.min(count - batch.count());
-                cursor = source.scan(cursor, step, |member| batch.push(0.0, member));
+                cursor = source.walk(cursor, step, |member| batch.push(0.0, member));
                 if cursor == 0 || batch.count() >= count || batch.bytes() >= MAX_BATCH_BYTES {
                     break;
                 }

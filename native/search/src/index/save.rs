@@ -12,15 +12,14 @@ use crate::schema::Definition;
 
 const MAGIC: [u8; 8] = *b"FERRICFT";
 
-/// Raise every result of [`format_version`] when the layout or the extraction of documents
+/// Raise both results above all earlier ones when the layout or the extraction of documents
 /// changes. An index of another version is refused, and the caller builds it again from the keys.
-const FORMAT_VERSION: u32 = 6;
-
+///
 /// Version 6 has changed only the positions in Chinese text, so other indexes need no rebuild.
 fn format_version(definition: &Definition) -> u32 {
     let may_be_chinese =
         definition.language.splits_characters() || definition.language_field.is_some();
-    if may_be_chinese && !definition.text_fields.is_empty() { FORMAT_VERSION } else { 5 }
+    if may_be_chinese && !definition.text_fields.is_empty() { 6 } else { 5 }
 }
 
 impl Failures {

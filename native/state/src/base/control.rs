@@ -10,9 +10,8 @@ pub enum Control {
     Close,
     /// Wait before the next command of this connection, in milliseconds.
     Sleep(u64),
-    /// Block until `Session::on_unblocked` signals, or until this
-    /// many milliseconds have passed, in which case call
-    /// `Session::end_wait`. Then call the executor again.
+    /// Block until `Session::on_unblocked` signals, or until this many milliseconds have passed, in
+    /// which case call `Session::end_wait`. Then call the executor again.
     Block(Option<u64>),
     /// Stop the server.
     Shutdown {

@@ -59,7 +59,7 @@ impl<'l> Source<'l> {
         root.into_iter().for_each(|root| root.prefetch(&mut members));
     }
 
-    /// Like [`Source::scan`], in the order of the members' hashes, which is the same for all inputs.
+    /// Like [`Source::walk`], in the order of the members' hashes, which is the same for all inputs.
     pub fn scan_by_hash(
         &self,
         cursor: u64,
@@ -122,8 +122,9 @@ impl<'l> Source<'l> {
         }
     }
 
-    /// Visits about `count` members and returns the next cursor, which is 0 at the end.
-    pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8])) -> u64 {
+    /// Visits about `count` members and returns the next cursor, which is 0 at the end. The input
+    /// must not change between the calls.
+    pub fn walk(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8])) -> u64 {
         match self {
             Source::None => 0,
             Source::Sorted(view) => {

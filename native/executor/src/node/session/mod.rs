@@ -228,7 +228,7 @@ impl Session {
         self.client.no_timeout.store(true, Relaxed);
     }
 
-    /// See [`Session::set_http`].
+    /// See [`Session::set_http`]. Of a forwarded client, the leader is told only that limit.
     pub fn is_http(&self) -> bool {
         self.max_exec_reply != usize::MAX
     }
