@@ -1,5 +1,6 @@
 //! One node's part of an erasure.
 
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
@@ -178,11 +179,18 @@ fn possible_copies(server: &Server) -> Vec<PathBuf> {
     paths
 }
 
-fn may_have_older_data(path: &Path, erasure: &Erasure) -> bool {
-    if path.is_dir() {
-        let is_used = |entry: std::fs::DirEntry| entry.metadata().is_ok_and(|it| it.len() > 0);
-        return path.read_dir().is_ok_and(|entries| entries.flatten().any(is_used));
-    }
-    let started = UNIX_EPOCH + Duration::from_millis(erasure.started_ms);
-    path.metadata().and_then(|it| it.modified()).is_ok_and(|modified| modified <= started)
+/// What cannot be examined counts, except `lost+found`, which only root can read on most volumes.
+pub(super) fn may_have_older_data(path: &Path, erasure: &Erasure) -> bool {
+    let examine = || -> io::Result<bool> {
+        let metadata = path.metadata()?;
+        if metadata.is_dir() {
+            let mut files = path.read_dir()?.map(|entry| entry?.metadata());
+            return Ok(files.any(|file| !file.is_ok_and(|it| it.len() == 0)));
+        }
+        Ok(metadata.modified()? <= UNIX_EPOCH + Duration::from_millis(erasure.started_ms))
+    };
+    examine().unwrap_or_else(|error| {
+        !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
+            && !path.ends_with("lost+found")
+    })
 }

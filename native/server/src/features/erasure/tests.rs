@@ -5,9 +5,10 @@ use std::sync::Arc;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::io::{Io, OpenMode};
 use ferric_runtime::sync::Mutex;
-use ferric_test_support::eventually;
+use ferric_test_support::{TempDir, eventually};
 
-use super::Eraser;
+use super::local::may_have_older_data;
+use super::{Eraser, Erasure};
 use crate::testing::store::{Store, manual, open_with};
 use crate::testing::{Fixture, outlive_ttl};
 
@@ -278,6 +279,18 @@ fn the_status_does_not_claim_expired_data_that_could_not_be_removed() {
     run_until(&mut store, "state erased", |_| {});
     assert_erased(&store);
     assert!(!store.say("FERRICSTORE.ERASE STATUS").contains("expired data"));
+}
+
+#[test]
+fn a_copy_that_cannot_be_examined_is_not_taken_for_deleted() {
+    let dir = TempDir::new();
+    for (name, is_listed) in [("dump.rdb", true), ("lost+found", false)] {
+        let path = dir.path().join(name);
+        assert!(!may_have_older_data(&path, &Erasure::default()));
+        // Unlike a lack of permission, a loop of links is an error for root too.
+        std::os::unix::fs::symlink(&path, &path).expect("a link");
+        assert_eq!(may_have_older_data(&path, &Erasure::default()), is_listed, "{name}");
+    }
 }
 
 #[test]
