@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use ferric_engine::ManualClock;
+use ferric_runtime::time;
 use ferric_test_support::{Deadline, wait_until};
 
 use super::*;
@@ -128,6 +129,58 @@ fn an_unreadable_document_fails_queries_until_it_is_deleted() {
     assert_eq!(store.info("indexing"), "1");
     store.write("DEL d:bad");
     assert_eq!(store.found("*"), "d:ok");
+}
+
+/// Runs a transaction while the index is locked, as by an indexer that reads from disk. Checks that
+/// it waits without its shards, and returns its reply after the index has been released.
+fn exec_on_locked_index(query: &str, is_building: bool) -> String {
+    let _simulation = simulated();
+    let mut store = with_index();
+    let search = std::sync::Arc::clone(store.server.search());
+    let turn = search.indexer_turn.lock();
+    let registry = search.registry.load_full();
+    let live = registry.live().next().expect("an index");
+    let contents = live.contents.write();
+    if is_building {
+        live.backlog.lock().request_scan();
+    }
+    let mut session = store.server.connect(local_peer(2)).expect("accepted");
+    for line in ["MULTI", "INCR runs", query] {
+        proceed(&store, &mut session, &command(line));
+    }
+    let mut input = command("EXEC");
+    let mut assert_waits = || {
+        let mut calls = (0..4).map(|_| {
+            let input = std::mem::take(&mut input);
+            store.server.execute(&mut session, &input, &mut Vec::new(), true).next
+        });
+        assert_eq!(calls.find(|it| !matches!(it, Next::Again | Next::Long)), Some(Next::Waiting));
+    };
+    if is_building {
+        assert_waits();
+        // FT.INFO asks for an incomplete index only after its wait for the build has timed out.
+        thread::sleep(Duration::from_secs(1));
+        search.waiters.end_round(&registry);
+    }
+    let began = time::now();
+    assert_waits();
+    assert!(time::since(began) >= Duration::from_millis(50), "it has not asked for the index");
+    assert_eq!(store.say("INCR runs"), "1");
+    drop((contents, turn));
+    text(&proceed(&store, &mut session, b"").expect("a reply"))
+}
+
+#[test]
+fn a_search_in_a_transaction_waits_for_a_locked_index_without_its_shards() {
+    assert_eq!(exec_on_locked_index("FT.SEARCH i @tag:{a} NOCONTENT", false), "2 1 d:1");
+}
+
+#[test]
+fn ft_info_in_a_transaction_pauses_before_it_asks_for_a_locked_index_again() {
+    for is_building in [false, true] {
+        let reply = exec_on_locked_index("FT.INFO i", is_building);
+        assert!(reply.starts_with("2 index_name i "), "{reply}");
+    }
 }
 
 /// Real threads, because the races are between steps that do not wait.
