@@ -81,6 +81,7 @@ pub(crate) struct Connection {
     /// Set from when the client has closed the connection until its writes have run. It must be
     /// dropped after the session, which passes it on to a round in flight.
     pub orphan: Option<Arc<Orphan>>,
+    /// Its remaining input has been examined for an orphan, which happens only once.
     pub has_kept_place: bool,
 }
 

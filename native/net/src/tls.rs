@@ -8,12 +8,11 @@
 mod groups;
 pub(crate) mod handshakes;
 
-use ferric_engine::sort::sort_by_key;
-
 use std::fmt::Debug;
 use std::io;
 use std::sync::Arc;
 
+use ferric_engine::sort::sort_by_key;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{CryptoProvider, SupportedKxGroup};
 use rustls::pki_types::{CertificateDer, UnixTime};

@@ -18,7 +18,9 @@ use crate::base::clock::steady_ms;
 use crate::base::platform::{Os, Platform};
 use crate::commands::discovery::roles;
 use crate::features::archive::archive_info;
-use crate::node::context::{Args, Context, Handlers, Outcome, engine_stats, external_counters};
+use crate::node::context::{
+    Args, Context, Handlers, Outcome, await_engine_stats, engine_stats, external_counters,
+};
 use crate::node::discovery::Service;
 use crate::node::memory_use::MemoryUse;
 use crate::node::metrics::{METRICS, Reader, Sources};
@@ -56,9 +58,15 @@ const SECTIONS: &[Section] = &[
     Section { name: "ferricstore", title: "Ferricstore", shown: true, write: ferricstore },
 ];
 
+/// These visit every shard. The others are available during a slow script.
+const SECTIONS_THAT_LOCK: [&str; 5] = ["memory", "persistence", "stats", "keyspace", "ferricstore"];
+
 fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let mut text = Text { lines: String::with_capacity(USUAL_TEXT_BYTES), stats: None };
     for section in SECTIONS.iter().filter(|section| is_wanted(section, &args[1..])) {
+        if text.stats.is_none() && SECTIONS_THAT_LOCK.contains(&section.name) {
+            await_engine_stats(ctx)?;
+        }
         text.section(section.title);
         (section.write)(&mut text, ctx);
     }
@@ -83,7 +91,7 @@ struct Text {
 }
 
 impl Text {
-    /// They visit every shard and segment, so the sections of one reply share them.
+    /// Collecting the statistics visits every shard and segment, so all sections share them.
     fn engine_stats(&mut self, ctx: &Context<'_, '_>) -> Rc<Stats> {
         Rc::clone(self.stats.get_or_insert_with(|| Rc::new(engine_stats(ctx))))
     }

@@ -9,9 +9,8 @@ use ferric_resp::Encoder;
 use ferric_values::Kind;
 use ferric_values::pattern::{self, is_option};
 
-use super::{archive, check_available, events};
+use super::{archive, check_available, events, parse_cursor};
 use crate::base::clock::steady_ms;
-use crate::commands::feed::parse_cursor;
 use crate::node::context::{
     Args, BlockRequest, Caller, Context, Fault, Handlers, Outcome, Rerun, TimeoutReply,
 };

@@ -4,8 +4,7 @@ use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_commands::families::help;
 use ferric_engine::feed::FeedError;
 
-use super::check_available;
-use crate::commands::feed::parse_cursor;
+use super::{check_available, parse_cursor};
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::feed::consumers::{Consumer, KEY, UNREADABLE, load, read_as, store};
 use crate::state::feed::cursor::{Cursor, Signer, fault_of};

@@ -305,6 +305,7 @@ fn store(
     }
     let earlier_id = records.as_ref().map_or(0, |it| it.position.id);
     let Some(Records { source, position }) = edit(records)? else { return Ok(None) };
+    // SWITCH CLAIM chooses its own ID. Every other change keeps the claim, and draws the rest.
     let id = match position.id {
         claimed if claimed != 0 && claimed != earlier_id => claimed,
         id => id & switch::CLAIM_MASK | fastrand::u64(1..=!switch::CLAIM_MASK),

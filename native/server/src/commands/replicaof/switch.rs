@@ -190,7 +190,7 @@ fn accept(ctx: &mut Context<'_, '_>, ticket: &str, predecessor: &str) -> Outcome
     keep_log(ctx, predecessor, &cursor)?;
     let succession = Succession { ticket: ticket.into(), cursor };
     history::update(ctx.access, &|history| history.succession.clone_from(&succession))?;
-    open_if(ctx, &has_ticket)?;
+    accept_writes_if(ctx, &has_ticket)?;
     log::info!("switchover: this store has taken over from {predecessor}");
     Ok(())
 }
@@ -216,7 +216,7 @@ fn keep_log(ctx: &mut Context<'_, '_>, predecessor: &str, cursor: &str) -> Outco
 /// `CANCEL ticket`, only once the successor can no longer use that.
 fn cancel(ctx: &mut Context<'_, '_>, ticket: &str) -> Outcome {
     ctx.access.set_adds_data(false);
-    open_if(ctx, &|position| {
+    accept_writes_if(ctx, &|position| {
         position.handover.as_ref().filter(|it| it.ticket == ticket).map(drop).ok_or(CONFLICT)
     })?;
     log::warn!("switchover: it was cancelled, and this store accepts writes again");
@@ -224,7 +224,7 @@ fn cancel(ctx: &mut Context<'_, '_>, ticket: &str) -> Outcome {
 }
 
 /// Accepts writes if the stored position passes the check.
-fn open_if(ctx: &mut Context<'_, '_>, check: &dyn Fn(&Position) -> Outcome) -> Outcome {
+fn accept_writes_if(ctx: &mut Context<'_, '_>, check: &dyn Fn(&Position) -> Outcome) -> Outcome {
     let keys = Keys::new(ctx.access);
     let mut locked = keys.lock(ctx.access)?;
     check(&keys.read(&mut locked)?.ok_or(CONFLICT)?.position)?;

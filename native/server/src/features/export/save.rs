@@ -8,9 +8,8 @@ use ferric_runtime::time;
 
 use super::Request;
 use super::save_file::SaveFile;
-use super::transfer::Destination;
+use super::transfer::{Destination, start_export_then};
 use crate::base::clock::wall_clock_us;
-use crate::features::export::transfer::start_export_then;
 use crate::node::server::Server;
 use crate::state::export::Saved;
 use crate::state::export::summary::{Error, Summary};

@@ -110,7 +110,7 @@ impl Source {
 
     pub(super) fn is_incomplete(&self) -> Result<bool, Error> {
         let is_empty = self.store.engine().stats().keys == 0 && self.libraries()?.is_empty();
-        Ok(crate::node::standby::is_incomplete(&self.position()?, is_empty))
+        Ok(standby::is_incomplete(&self.position()?, is_empty))
     }
 
     fn libraries(&self) -> Result<Vec<Vec<u8>>, Error> {

@@ -289,6 +289,7 @@ impl<'h> Applier<'h> {
     /// Applies the complete units of a batch, and empties it. The store gets `position`, with the
     /// offset of the last unit that was applied.
     pub(super) fn apply(&mut self, batch: &mut Batch, position: &Position) -> Result<(), End> {
+        // The imports must outlive the commands that write their roots.
         let Batch { mut commands, units, marks, imports: _imports, .. } = std::mem::take(batch);
         let (mut first, mut end, mut skipped) = (0, units.len(), position.skipped);
         while first < units.len() {

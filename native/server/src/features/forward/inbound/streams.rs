@@ -37,7 +37,7 @@ enum State {
     Running,
     /// Waiting for [`Message::Resume`].
     Paused,
-    /// The same, from the link instead of the client.
+    /// Waiting for the entry node to confirm that the replies have arrived, with the same message.
     Confirming,
     /// Waiting for the store, or sleeping.
     Waiting,

@@ -37,12 +37,11 @@ pub(crate) fn greet(server: &Server, history: History, name: &[u8]) -> Result<St
     if name.len() > MAX_NAME_BYTES || !name.iter().all(u8::is_ascii_alphanumeric) {
         return Err(Fault::error("ERR syntax error"));
     }
-    let record = &server.groups().routes.load().record;
     let greeting = Greeting {
         history: history_name(server, &history),
         databases: server.databases(),
         needs_login: is_protected(server),
-        is_sharded: record.is_sharded(),
+        is_sharded: server.groups().routes.load().record.is_sharded(),
         has_source: server.engine().has_source() && server.node.migration.follows(),
         is_extended: true,
         receipt: history.receipt(server.engine().durable()),
