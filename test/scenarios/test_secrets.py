@@ -198,6 +198,16 @@ def test_doctor_reports_the_certificate_in_use_or_else_the_one_on_disk(server):
     assert "certificate expires in 10.0 days" in tool(node, "doctor", status=1).stdout
 
 
+def test_doctor_suspects_the_cookie_of_a_new_node_that_its_peer_rejects(cluster):
+    peer, node = cluster(2, cookie=NEW)
+    node.configure(cookie=OLD, health_port=free_port())
+    peer.launch()
+    node.launch()
+    wait_until("the peer rejects it", lambda: "rejected the handshake" in log_of(node))
+    advice = "compare the nodes' FERRICSTORE_COOKIE"
+    wait_until("doctor says so", lambda: advice in tool(node, "doctor", status=None).stdout)
+
+
 @contextlib.contextmanager
 def writing(nodes):
     """Writes through each node. Yields the acknowledged keys and values, by node."""

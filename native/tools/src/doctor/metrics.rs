@@ -46,10 +46,12 @@ pub(super) fn zone_majority(metrics: &str) -> Option<Finding> {
 
 /// An open port does not show that a peer accepts this node. Only the running node knows that.
 pub(super) fn peers(metrics: &str) -> Option<Finding> {
+    // A node that has never joined has no store, and reports only that.
+    let ready = value(metrics, "ferricstore_cluster_ready").or(value(metrics, "ferricstore_up"))?;
     let unreachable = value(metrics, r#"ferricstore_cluster_faults{kind="unreachable"}"#);
     let found = match unreachable {
         Some(count) if count > 0.0 => format!("this node gets no answer from {count} of its peers"),
-        _ if value(metrics, "ferricstore_cluster_ready")? < 1.0 => "this node is not ready".into(),
+        _ if ready < 1.0 => "this node is not ready".into(),
         _ => return None,
     };
     Some(Finding::new("cluster", found).advise(
@@ -73,6 +75,12 @@ mod tests {
         };
         assert_eq!([severity(1, 1), severity(0, 0)], [Some(Advice); 2]);
         assert!(severity(1, 0).is_none() && peers("").is_none());
+    }
+
+    #[test]
+    fn a_node_that_has_never_joined_is_told_to_compare_the_cookies() {
+        let finding = peers("ferricstore_up 0\n").expect("a finding");
+        assert!(finding.to_string().contains("FERRICSTORE_COOKIE"), "{finding}");
     }
 
     #[test]

@@ -95,7 +95,7 @@ fn examine(mut arguments: Vec<String>, findings: &mut Vec<Finding>) -> Result<()
     findings.extend(permissions::examine(&settings, &env, data));
     let in_use = if is_own { "" } else { &metrics };
     findings.extend(certificates::examine([in_use, &expiries], SystemTime::now()));
-    findings.extend(metrics::peers(&metrics));
+    findings.extend(metrics::peers(&metrics).filter(|_| settings.cluster.is_some()));
     findings.extend(saves::examine(&settings));
     findings.extend(groups::examine(&settings, data));
     findings.extend(metrics::zone_majority(&metrics));
