@@ -54,6 +54,8 @@ pub(crate) enum Recorded {
 pub(crate) struct Shortfall {
     pub file: PathBuf,
     pub len: u64,
+    /// The length that the extent lists.
+    pub expected_len: u64,
     pub what: String,
     /// It holds users or settings, and not keys.
     pub is_companion: bool,
@@ -70,7 +72,13 @@ impl Shortfall {
     /// The shortfall of a backup whose `EXTENT` is [`Recorded::Lost`].
     pub(crate) fn of_lost_extent(dir: &Path) -> Shortfall {
         let what = "the backup is incomplete: its list of files is missing or corrupt".into();
-        Shortfall { file: dir.join(EXTENT_FILE), len: 0, what, is_companion: false }
+        Shortfall {
+            file: dir.join(EXTENT_FILE),
+            len: 0,
+            expected_len: 0,
+            what,
+            is_companion: false,
+        }
     }
 }
 
@@ -156,7 +164,8 @@ impl Extent {
             };
             let what = format!("the store is incomplete: {what}");
             let is_companion = matches!(role, Role::Companion);
-            found.push(Shortfall { file, len: len.unwrap_or(0), what, is_companion });
+            let len = len.unwrap_or(0);
+            found.push(Shortfall { file, len, expected_len: *expected, what, is_companion });
         }
         Ok(found)
     }

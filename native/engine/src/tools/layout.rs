@@ -251,11 +251,11 @@ impl Layout {
             report.damage(&path, (0, 0), format!("it cannot be verified: {error}"), Impact::Store);
             Default::default()
         });
-        for Shortfall { file, len, what, .. } in shortfalls {
+        for Shortfall { file, len, expected_len, what, .. } in shortfalls {
             if report.corruptions.iter().all(|known| known.file != file) {
                 let is_segment = crate::log::files::start_of(&file, self.shift).is_some();
                 if is_segment {
-                    let bytes = (1u64 << self.shift).saturating_sub(len);
+                    let bytes = if self.knows_end_of(&file) { 0 } else { expected_len - len };
                     report.loss.ranges += 1;
                     report.loss.bytes += bytes;
                     report.loss.records += bytes / MIN_RECORD_BYTES;
@@ -265,6 +265,18 @@ impl Layout {
             }
         }
         log_end
+    }
+
+    /// Whether the list or the next segment says where the frames of this file end. Reading the
+    /// file then counts what it has lost.
+    fn knows_end_of(&self, path: &Path) -> bool {
+        let mut rest = self.segments.iter().skip_while(|segment| segment.path != path);
+        let Some(segment) = rest.next() else { return false };
+        let is_successor = |next: &SegmentFile| {
+            !segment.merged && !next.merged && next.id == segment.next_id() && next.header.is_some()
+        };
+        segment.listed.is_some_and(|listed| listed.summary.is_some())
+            || rest.next().is_some_and(is_successor)
     }
 
     /// Whether a segment belongs to this store. Its header overrides the position in its file name.

@@ -348,6 +348,40 @@ fn a_missing_merged_segment_is_reported() {
     assert!(salvaged(&io, 1).remove(0).len() < content.len());
 }
 
+/// Cuts the first segment after its header, and checks the bound of the loss.
+fn assert_loss_is_within_the_cut_file(io: &SimIo) {
+    let file = segments(io).remove(0);
+    let lost = frames(io).into_iter().filter(|frame| frame.file == file);
+    let records: u64 = lost.map(|frame| u64::from(frame.records)).sum();
+    let whole = bytes(io, &file);
+    replace(io, &file, &whole[..BLOCK]);
+    let loss = salvage_it(io).expect("salvage").found.loss;
+    assert!((1..whole.len() as u64).contains(&loss.bytes), "{loss:?} of {}", whole.len());
+    assert!(loss.records >= records, "{loss:?} of {records} records");
+}
+
+#[test]
+fn a_small_stores_cut_file_loses_at_most_its_size() {
+    let _simulation = simulated();
+    let io = SimIo::new();
+    let mut options = quiet(Arc::new(io.clone()));
+    options.segment_size = 1 << 20;
+    options.tuning.initial_file_bytes = 64 << 10;
+    let engine = Engine::open(options).expect("open");
+    wait(&engine, write(&engine, 0, &[(b"k", Some(b"v"))]).expect("write"));
+    engine.close().expect("close");
+    assert_eq!(bytes(&io, &segments(&io)[0]).len(), 64 << 10);
+    assert_loss_is_within_the_cut_file(&io);
+}
+
+#[test]
+fn a_backups_cut_file_loses_at_most_its_size() {
+    let _simulation = simulated();
+    let (io, _, _) = sample(1, true);
+    ferric_engine::record_backup_files(&io, &store(), &[]).expect("a backup");
+    assert_loss_is_within_the_cut_file(&io);
+}
+
 #[test]
 fn a_missing_list_or_checkpoint_is_reported() {
     let _simulation = simulated();
