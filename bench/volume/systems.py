@@ -164,6 +164,11 @@ class AsyncRelease(Release):
 class UringRelease(Release):
     io = "auto"
 
+    def await_ready(self) -> None:
+        super().await_ready()
+        if self.nodes[0].client().info("ferricstore")["io"] == "posix":
+            raise SystemExit("--io posix compares with io_uring, which is blocked here")
+
 
 class Redis(System):
     def __init__(self, cleanup: ExitStack, options: Namespace) -> None:
