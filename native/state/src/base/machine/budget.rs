@@ -67,12 +67,22 @@ pub fn limit_index(options: &mut Options) {
     options.check_memory = Some(Arc::new(start_guard(limit, move || for_start.total())));
     let beyond_runtime = limit.saturating_sub(runtime_here());
     let budget = options.max_memory;
-    options.affordable_memory =
-        Some(Arc::new(move |_| beside_others(beyond_runtime, budget, usage.of_others())));
+    let has_warned = AtomicBool::new(false);
+    options.affordable_memory = Some(Arc::new(move |_| {
+        let affordable = beside_others(beyond_runtime, budget, usage.of_others());
+        if affordable < budget / 2 && !has_warned.swap(true, Ordering::Relaxed) {
+            log::warn!(
+                "the memory budget has fallen below half of its {} MiB, because the container's \
+                 limit was lowered, or other processes or a tmpfs take its memory",
+                budget >> 20
+            );
+        }
+        affordable
+    }));
 }
 
 fn usage_under(limit: u64) -> Usage {
-    Usage::new(&Os::read_system_file, limit, Os::memory().machine)
+    Usage::new(limit, Os::memory().machine)
 }
 
 /// The most that a server's `budget` may be while `others` take bytes of its container. It shrinks

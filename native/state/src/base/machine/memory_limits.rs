@@ -4,6 +4,8 @@ use std::path::PathBuf;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
+use ferric_runtime::sync::Mutex;
+
 use super::control_groups::{Controller, Read, groups};
 use crate::base::clock::steady_ms;
 use crate::base::platform::{Os, Platform};
@@ -16,6 +18,8 @@ const COUNTED_IN_V1: &[&str] = &["total_rss", "total_shmem"];
 /// Reading that file can take long on a large machine, and its sums lag. It therefore only supplies
 /// the part that is not this process's heap, which is measured each time.
 const REFRESH_INTERVAL_MS: u64 = 100;
+/// A running container can be resized.
+const LIMITS_INTERVAL_MS: u64 = 1_000;
 
 /// The cgroup files that limit memory. Above `memory.high` the kernel throttles a group almost to a
 /// halt, so it counts as a limit like `memory.max`.
@@ -57,19 +61,19 @@ fn counted_bytes(stat: &str, page_tables: u64) -> u64 {
 /// Measures how much of its limit the process can no longer have.
 pub(super) struct Usage {
     limit: u64,
-    groups: Vec<(u64, PathBuf)>,
+    machine: u64,
+    /// The groups that have a limit, and the steady time from which they are outdated.
+    groups: Mutex<(Vec<(u64, PathBuf)>, u64)>,
     /// The last result of [`Usage::of_others`], and the steady time from which it is outdated.
     others: AtomicU64,
     refresh_ms: AtomicU64,
 }
 
 impl Usage {
-    /// `limit` is the smallest of all limits. A group whose own is at least the `machine`'s memory
-    /// has none.
-    pub(super) fn new(read: Read<'_>, limit: u64, machine: u64) -> Usage {
-        let mut groups = limits(read);
-        groups.retain(|(bytes, _)| *bytes < machine);
-        Usage { limit, groups, others: 0.into(), refresh_ms: 0.into() }
+    /// `limit` is the smallest of all limits at the start. If it is lowered later, the difference
+    /// counts as used by others. A group whose own is at least the `machine`'s memory has none.
+    pub(super) fn new(limit: u64, machine: u64) -> Usage {
+        Usage { limit, machine, groups: Mutex::default(), others: 0.into(), refresh_ms: 0.into() }
     }
 
     /// All that counts toward the limit, in bytes.
@@ -84,7 +88,7 @@ impl Usage {
         let renew = |due_ms| (due_ms <= now_ms).then_some(now_ms + REFRESH_INTERVAL_MS);
         if self.refresh_ms.fetch_update(Relaxed, Relaxed, renew).is_ok() {
             let before = Os::memory();
-            let counted = self.counted(&Os::read_system_file, before.page_tables);
+            let counted = self.counted(&Os::read_system_file, before.page_tables, now_ms);
             // What another thread takes or frees meanwhile must not count as another process's.
             let own = before.anonymous.max(Os::memory().anonymous);
             self.others.store(counted.saturating_sub(own).max(before.page_tables), Relaxed);
@@ -93,8 +97,14 @@ impl Usage {
     }
 
     /// The limit, less what the fullest group has left.
-    fn counted(&self, read: Read<'_>, page_tables: u64) -> u64 {
-        let free = self.groups.iter().filter_map(|(limit, stat)| {
+    fn counted(&self, read: Read<'_>, page_tables: u64, now_ms: u64) -> u64 {
+        let (groups, due_ms) = &mut *self.groups.lock();
+        if *due_ms <= now_ms {
+            *groups = limits(read);
+            groups.retain(|(bytes, _)| *bytes < self.machine);
+            *due_ms = now_ms + LIMITS_INTERVAL_MS;
+        }
+        let free = groups.iter().filter_map(|(limit, stat)| {
             Some(limit.saturating_sub(counted_bytes(&read(stat)?, page_tables)))
         });
         free.min().map_or(0, |free| self.limit.saturating_sub(free))
@@ -113,7 +123,21 @@ mod tests {
             Ok(path) => files.iter().find(|it| Path::new(it.0) == path).map(|it| it.1.to_owned()),
             Err(_) => Some(listed.to_owned()),
         };
-        Usage::new(&read, 1_000, 10_000).counted(&read, 7)
+        Usage::new(1_000, 10_000).counted(&read, 7, 0)
+    }
+
+    #[test]
+    fn a_limit_that_is_lowered_later_counts_as_used() {
+        let usage = Usage::new(1_000, 10_000);
+        for (round, limit, expected) in [(0, "1000", 100), (1, "400", 700), (2, "1000", 100)] {
+            let read = |path: &Path| match path.file_name()?.to_str()? {
+                "cgroup" => Some("0::/".to_owned()),
+                "memory.max" => Some(limit.to_owned()),
+                "memory.stat" => Some("anon 100".to_owned()),
+                _ => None,
+            };
+            assert_eq!(usage.counted(&read, 7, round * LIMITS_INTERVAL_MS), expected);
+        }
     }
 
     #[test]
