@@ -22,6 +22,8 @@ defmodule FerricStore.HTTP.HealthHandler do
   @doc "Runs a check. The store is not ready until `listening?`, if given, returns true."
   @spec check(:live | :ready | :leader, Store.name(), (() -> boolean()) | nil) ::
           HTTP.Reply.answer()
+  def check(:live, _store, _listening?), do: answer(:live, :running)
+
   def check(check, store, listening?) do
     {status, damaged_keys} = Store.health(store)
     early? = status == :running and listening? != nil and not listening?.()
@@ -33,7 +35,7 @@ defmodule FerricStore.HTTP.HealthHandler do
     end
   end
 
-  defp obstacle(check, node) when check == :live or node == nil, do: nil
+  defp obstacle(_check, nil), do: nil
   defp obstacle(_check, %{standing: :blank}), do: "there is no cluster yet"
   defp obstacle(:leader, %{standing: :follower}), do: "another node leads"
   defp obstacle(:leader, %{group_removed: true}), do: "this node's group has been removed"

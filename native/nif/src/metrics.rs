@@ -78,13 +78,13 @@ fn archive(server: &ferric_server::Server) -> Option<Archive> {
     })
 }
 
-/// Runs on a dirty scheduler, because it waits for the lock of every shard, which a long command
-/// may hold.
+/// Runs on a dirty scheduler, because it waits for the lock of every shard. While a long command
+/// holds one, the engine's last figures are repeated, so that health checks and metrics answer.
 #[rustler::nif(schedule = "DirtyIo")]
 fn stats<'a>(env: Env<'a>, store: ResourceArc<Store>) -> NifResult<Term<'a>> {
     let server = store.server();
     let engine = server.engine();
-    let stats = engine.stats();
+    let stats = if engine.has_blocked_shard() { engine.last_stats() } else { engine.stats() };
     server.note_used_memory(&stats);
     let (failure, paused) = (engine.failure(), engine.paused());
     let bound = |limit: Option<u64>| match limit {

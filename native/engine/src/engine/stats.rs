@@ -1,11 +1,17 @@
 //! The statistics of an open store.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use ferric_runtime::time;
 
 use super::Engine;
 use crate::format::spaces::{PAGES, is_hidden};
 use crate::log::counters::Counters;
 use crate::store::stats::Stats;
+
+/// Half of the time that Kubernetes gives a health check by default.
+const MAX_SHARD_WAIT: Duration = Duration::from_millis(500);
 
 impl Engine {
     /// Collects the store's statistics. Locks each shard briefly.
@@ -80,6 +86,17 @@ impl Engine {
         }
         self.measured.lock().clone_from(&stats);
         stats
+    }
+
+    /// Whether [`Engine::stats`] would have to wait for a long command. Waits briefly to find out.
+    pub fn has_blocked_shard(&self) -> bool {
+        let mut deadline = None;
+        self.core.keyspace.shards().iter().any(|shard| {
+            shard.try_read().is_none() && {
+                let deadline = deadline.get_or_insert_with(|| time::now() + MAX_SHARD_WAIT);
+                shard.try_read_until(*deadline).is_none()
+            }
+        })
     }
 
     /// [`Stats::last_sync_s`] without the cost of the other statistics.

@@ -138,6 +138,17 @@ pub fn engine_stats(ctx: &Context<'_, '_>) -> Stats {
     if ctx.access.is_in_transaction() { engine.last_stats() } else { engine.stats() }
 }
 
+/// Lets a command wait for [`engine_stats`] as it would for a key, so that it can get `BUSY`.
+///
+/// # Errors
+/// A request to rerun the command.
+pub fn await_engine_stats(ctx: &Context<'_, '_>) -> Outcome {
+    match !ctx.access.is_in_transaction() && ctx.caller.server.engine().has_blocked_shard() {
+        true => Err(Fault::Rerun(Rerun::Contended)),
+        false => Ok(()),
+    }
+}
+
 /// Counters that other components keep and that are reported with the command counters.
 pub fn external_counters(ctx: &Context<'_, '_>, stats: &Stats) -> ExternalCounters {
     let evicted = ctx.limits.eviction.evicted();

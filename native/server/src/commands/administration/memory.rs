@@ -7,7 +7,9 @@ use ferric_commands::stored::paged_bytes;
 use ferric_engine::account::Purpose;
 use ferric_values::pattern::is_option;
 
-use crate::node::context::{Args, Context, Fault, Handlers, Outcome, engine_stats};
+use crate::node::context::{
+    Args, Context, Fault, Handlers, Outcome, await_engine_stats, engine_stats,
+};
 use crate::node::memory_use::MemoryUse;
 
 pub(crate) const HANDLERS: Handlers = &[
@@ -81,6 +83,7 @@ fn malloc_stats(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 /// `MEMORY STATS`, as Redis reports it with an allocator that has no statistics: resident memory
 /// counts as active, so all unaccounted memory is fragmentation.
 fn stats(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+    await_engine_stats(ctx)?;
     let stats = engine_stats(ctx);
     let memory = MemoryUse::of(ctx.caller.server, &stats);
     let MemoryUse { used: total, peak, dataset, clients, scripts, lost, .. } = memory;
@@ -154,6 +157,7 @@ enum StatValue {
 
 /// `MEMORY DOCTOR`: reports signs that the memory budget is too small.
 fn doctor(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+    await_engine_stats(ctx)?;
     let stats = engine_stats(ctx);
     let (used, budget) = (stats.memory_bytes(), stats.max_memory);
     let mut findings = Vec::new();
