@@ -558,6 +558,12 @@ impl Engine {
         self.account().set(Purpose::Search, bytes);
     }
 
+    /// Whether the process is about to run out of memory, because a long command keeps what others
+    /// write from being freed.
+    pub fn is_memory_held_up(&self) -> bool {
+        self.core.log.is_memory_held_up()
+    }
+
     /// The account of the memory that is neither index nor cache.
     pub fn account(&self) -> &Arc<Account> {
         self.core.residency.account()

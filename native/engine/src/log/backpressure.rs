@@ -36,7 +36,7 @@ impl Log {
     /// The address at which the limit on unsynced bytes is reached.
     #[inline]
     fn undurable_limit(&self) -> u64 {
-        self.durable().saturating_add(self.max_undurable)
+        self.durable().saturating_add(self.max_undurable())
     }
 
     /// Whether `len` more bytes would exceed the limit on unsynced bytes. A write counts with at
@@ -51,7 +51,7 @@ impl Log {
 
     fn exceeds_undurable(&self, tail: &Tail, len: u64) -> bool {
         self.frames_end(tail) > self.durable()
-            && tail.address + len.min(self.max_undurable / 2) > self.undurable_limit()
+            && tail.address + len.min(self.max_undurable() / 2) > self.undurable_limit()
     }
 
     /// Adds a waiter for capacity in the log; returns it if there is capacity already.

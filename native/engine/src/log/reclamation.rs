@@ -5,8 +5,8 @@
 //! clients write meanwhile stays in memory. A slower committer holds them back as a slow disk does.
 //! It never stops, because the long command may itself be waiting for a commit.
 
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -33,6 +33,8 @@ pub(super) struct Reclamation {
     reclaimed: Arc<AtomicU64>,
     /// The position up to which the account knows of the log's growth.
     reported: AtomicU64,
+    /// The last result of [`Log::lacks_memory`].
+    is_lacking: AtomicBool,
 }
 
 /// Follows evicted memory through the epoch and the queue, and advances the position behind it.
@@ -65,15 +67,35 @@ impl Log {
 
     /// Whether the next commit has to [wait](Log::wait_for_memory).
     pub(crate) fn lacks_memory(&self) -> bool {
-        let Reclamation { account, reclaimed, reported } = &self.reclamation;
+        let Reclamation { account, reclaimed, reported, is_lacking } = &self.reclamation;
         let durable = self.durable();
         let reclaimed = reclaimed.load(Relaxed);
-        durable > reclaimed + MAX_UNRECLAIMED_BYTES
+        let lacks = durable > reclaimed + MAX_UNRECLAIMED_BYTES
             && account.get().is_some_and(|account| {
                 let known = reported.swap(durable, Relaxed).max(reclaimed);
                 account.note_uncharged(durable.saturating_sub(known));
                 account.pressure(0) > Pressure::Normal
-            })
+            });
+        if is_lacking.load(Relaxed) != lacks {
+            is_lacking.store(lacks, Relaxed);
+        }
+        lacks
+    }
+
+    /// The limit on unsynced bytes. Those that gather behind a delayed commit take memory too.
+    #[inline]
+    pub(super) fn max_undurable(&self) -> u64 {
+        match self.reclamation.is_lacking.load(Relaxed) {
+            true => self.max_undurable.min(MAX_UNRECLAIMED_BYTES),
+            false => self.max_undurable,
+        }
+    }
+
+    /// Whether delays are no longer enough, because the next commit would reach the reserve.
+    pub(crate) fn is_memory_held_up(&self) -> bool {
+        let is_critical =
+            |it: &Arc<Account>| it.pressure(MAX_UNRECLAIMED_BYTES) == Pressure::Critical;
+        self.lacks_memory() && self.reclamation.account.get().is_some_and(is_critical)
     }
 
     /// Delays a commit in proportion to its size, or until there is memory again. A follower passes

@@ -1,7 +1,7 @@
 //! Disconnects clients: idle ones (`timeout`), slow readers (`client-output-buffer-limit`), those
 //! that stall in a large command or reply, and the largest when all together use too much memory
 //! (`maxmemory-clients`, or all that the machine has). Also ends the turn of blocked clients that
-//! have been woken and do not run.
+//! have been woken and do not run, and slow scripts that would exhaust the memory.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -59,6 +59,7 @@ impl Server {
     pub fn dismiss(&self, now_ms: u64) -> Vec<u64> {
         ferric_resp::pool::release_unused();
         self.node.blocked.pass_on_overdue();
+        self.node.scripts.running.release_memory(|| self.engine().is_memory_held_up());
         let config = self.config();
         let (timeout_s, limit) = (config.tunables().timeout_s.get(), clients_memory_limit(self));
         let limits = config.output_limits();

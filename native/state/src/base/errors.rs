@@ -62,6 +62,9 @@ own_errors! {
         "TIMEOUT the leader did not answer in time; a write may still take effect";
     /// An embedded call's timeout passed before its command had any effect.
     CommandTimeout: Unavailable, "TIMEOUT the command did not finish in time";
+    /// A slow script has kept the writes of other clients in memory.
+    ScriptHoldsMemory: Unavailable,
+        "OOM script killed, because memory cannot be freed while it runs";
     /// An embedded transaction has used up its attempts.
     Conflict: Unavailable, "ERR the transaction conflicted with other writes 100 times";
     /// An embedded store was stopped before the command ran.

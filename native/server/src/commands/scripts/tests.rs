@@ -110,6 +110,35 @@ fn a_killed_script_has_no_effect() {
 
 #[test]
 #[ignore = "slow"]
+fn a_slow_script_is_killed_before_the_writes_of_others_exhaust_the_memory() {
+    let fixture = Fixture::with(ServerOptions::default(), |options| {
+        options.free_memory = Some(Arc::new(|| 22 << 20));
+    });
+    let server = &fixture.server;
+    let mut writer = server.connect(local_peer(6)).expect("accepted");
+    let mut other = server.connect(local_peer(7)).expect("accepted");
+    let reply = Mutex::new(Vec::new());
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            let (eval, mut out) = (encode(&[b"EVAL", b"while true do end", b"0"]), Vec::new());
+            server.execute(&mut other, &eval, &mut out, true);
+            *reply.lock() = out;
+        });
+        wait_until!({
+            let value: Vec<u8> = (0..50_000).map(|_| fastrand::u8(..)).collect();
+            let set = encode(&[b"SET", &value[..8], &value]);
+            let progress = server.execute(&mut writer, &set, &mut Vec::new(), true);
+            fixture.wait_until_durable(progress.wait);
+            server.dismiss(0);
+            !reply.lock().is_empty()
+        });
+    });
+    let reply = String::from_utf8_lossy(&reply.lock()).into_owned();
+    assert!(reply.starts_with("-OOM script killed"), "{reply}");
+}
+
+#[test]
+#[ignore = "slow"]
 fn an_exec_that_a_busy_script_refuses_ends_its_transaction() {
     let mut fixture = Fixture::new();
     fixture.run("CONFIG SET busy-reply-threshold 1");

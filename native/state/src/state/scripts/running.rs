@@ -15,6 +15,8 @@ use crate::state::clients::{Client, Transport};
 /// Maximum arguments shown of the command that called a function, and maximum bytes of each.
 const MAX_ARGS: usize = 32;
 const MAX_ARG_BYTES: usize = 128;
+/// A script that is younger is unlikely to be why memory has run out.
+const MIN_TIME_HOLDING_MEMORY: Duration = Duration::from_secs(1);
 
 /// How a script was started, which determines the command that can kill it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,6 +121,20 @@ impl Running {
         for entry in self.entries.lock().iter_mut() {
             if entry.client.id == client_id && entry.client.peer.transport == Transport::Embedded {
                 entry.cancel(OwnError::CommandTimeout);
+            }
+        }
+    }
+
+    /// Kills the slow scripts if `is_needed`, because all that has been written since they began
+    /// stays in memory until they end.
+    pub fn release_memory(&self, is_needed: impl FnOnce() -> bool) {
+        if self.busy(MIN_TIME_HOLDING_MEMORY).is_none() || !is_needed() {
+            return;
+        }
+        for entry in self.entries.lock().iter_mut() {
+            if !entry.killed && time::since(entry.started) >= MIN_TIME_HOLDING_MEMORY {
+                log::warn!("killing a slow script of client {} to free memory", entry.client.id);
+                entry.cancel(OwnError::ScriptHoldsMemory);
             }
         }
     }
