@@ -103,7 +103,11 @@ impl Environment {
             Some(other) => {
                 let (source, path) = (self.source_of(&other), self.raw(&other));
                 let secret = self.read_secret(path, setting.kind).map_err(|why| {
-                    format!("{source} is {path:?}, but the secret cannot be read from it: {why}")
+                    // Not the path, which may be the secret itself.
+                    format!(
+                        "the secret cannot be read from the file that {source} names: {why}. \
+                         Give it a file's path, or put the secret itself into {variable}"
+                    )
                 })?;
                 (format!("the content of {source}"), secret)
             }

@@ -78,6 +78,18 @@ fn a_tilde_is_the_users_home_unless_a_store_exists_beside_the_cookie() {
 }
 
 #[test]
+fn a_secret_in_place_of_its_file_is_not_shown() {
+    for setting in table::settings().filter(|setting| setting.is_secret) {
+        let variable = setting.file_variable().expect("a secret");
+        for secret in ["hunter2", "/hunter2==", "'hunter2'", "{\n\"key\": \"hunter2\"\n}"] {
+            let env = Environment::new([(variable.clone(), secret.into())]);
+            let error = env.value(setting).expect_err("no such file");
+            assert!(error.contains(&variable) && !error.contains("hunter"), "{error}");
+        }
+    }
+}
+
+#[test]
 fn a_secret_file_is_never_ignored() {
     let error = |variables| Settings::load(&environment(variables)).err().expect("refused");
     assert!(error(&[("PASSWORD_FILE", "/none")]).contains("No such file"));

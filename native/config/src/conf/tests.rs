@@ -92,7 +92,7 @@ fn a_flag_replaces_a_secret_file_and_an_empty_password_replaces_nothing() {
     let settings = load(&["password b"], &[("PASSWORD_FILE", "/none")]).expect("valid");
     assert_eq!(settings.get("password"), &Value::Text("b".into()));
     let error = load(&["password-file /none"], &[("PASSWORD", "a")]).err().expect("refused");
-    assert!(error.starts_with("--password-file is \"/none\""), "{error}");
+    assert!(error.contains("that --password-file names: No such file"), "{error}");
     let settings = load(&["requirepass \"\""], &[("PASSWORD", "a")]).expect("valid");
     assert!(settings.parameters.iter().all(|(name, _)| name != "requirepass"));
 }
