@@ -184,7 +184,9 @@ def check(server):
     print("a restart during an outage served local keys and refused remote values")
 
     server.kill()
-    expect("check", server.tool("check", "--bucket", args.bucket, args.data_dir)[0], 0)
+    status, report = server.tool("check", "--bucket", args.bucket, args.data_dir)
+    expect("check", status, 0)
+    expect("check uses its bucket throughout", report.count("cannot tell whether"), 0)
     client = server.start(cloud_tier_timeout=60_000)
     verify(client, range(KEYS))
     expect("collections", client.pipeline(reads), contents)

@@ -119,6 +119,22 @@ impl ServiceBucket {
         }
     }
 
+    /// A listing names no object, so a missing one means that the service has misread the URL.
+    fn wait_for_listing<T>(
+        &self,
+        step: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<T> {
+        self.wait("", TIMEOUT, step).map_err(|error| match error {
+            Error::NotFound(_) => Error::Refused(format!(
+                "{}: the service took a listing for a download; {}ENDPOINT must not include the \
+                 name of the bucket or container",
+                self.location,
+                self.provider.variable_prefix()
+            )),
+            error => error,
+        })
+    }
+
     fn upload(&self, name: &str, payload: Payload, size: usize) -> Result<()> {
         let body = Bytes::from_owner(SharedPayload(payload));
         let timeout = TIMEOUT + Duration::from_secs(size as u64 / MIN_UPLOAD_RATE);
@@ -201,7 +217,7 @@ impl ServiceBucket {
         };
         let mut objects = Vec::new();
         while objects.len() < limit
-            && let Some(meta) = self.wait(folder, TIMEOUT, listing.try_next())?
+            && let Some(meta) = self.wait_for_listing(listing.try_next())?
         {
             // Some services, such as Azurite, list from the beginning whatever they are asked.
             let name = self.name_of(&meta.location).filter(|name| Some(*name) > after);
@@ -213,7 +229,7 @@ impl ServiceBucket {
     fn subfolders(&self, folder: &str) -> Result<Vec<String>> {
         let path = self.join(check_folder(folder)?)?;
         let listing =
-            self.wait(folder, TIMEOUT, self.client.store().list_with_delimiter(Some(&path)))?;
+            self.wait_for_listing(self.client.store().list_with_delimiter(Some(&path)))?;
         let names = listing.common_prefixes.iter().filter_map(|path| self.name_of(path));
         let mut folders = Vec::new();
         for name in names {

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ferric_engine::io::{Io, PosixIo};
-use ferric_engine::{Options, ReadOnlyStore};
+use ferric_engine::{CloudTier, Options, ReadOnlyStore};
 use ferric_server::export::is_incomplete_copy;
 use ferric_server::machine::{shards, threads};
 
@@ -12,12 +12,13 @@ const INCOMPLETE: &str = "the data is incomplete, because a full sync has not fi
     server to finish it, or to run FERRICSTORE.FOLLOW ROLLBACK";
 
 /// Returns false, and adds a note, if the stopped store is in the middle of a full sync.
-pub(crate) fn check(dir: &Path, notes: &mut Vec<String>) -> bool {
-    let is_incomplete =
-        is_incomplete_copy(options(dir, Arc::new(PosixIo))).unwrap_or_else(|error| {
-            notes.push(format!("cannot tell whether a full sync is unfinished: {error}"));
-            false
-        });
+pub(crate) fn check(dir: &Path, tier: Option<Arc<CloudTier>>, notes: &mut Vec<String>) -> bool {
+    let mut options = options(dir, Arc::new(PosixIo));
+    options.cloud = tier.map(|tier| tier as _);
+    let is_incomplete = is_incomplete_copy(options).unwrap_or_else(|error| {
+        notes.push(format!("cannot tell whether a full sync is unfinished: {error}"));
+        false
+    });
     notes.extend(is_incomplete.then(|| INCOMPLETE.into()));
     !is_incomplete
 }

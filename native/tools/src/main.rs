@@ -127,7 +127,8 @@ fn run(command: &Command) -> Result<u8, OpenError> {
             let mut report = check(&dir, &mut settings)?;
             companions::verify(&mut report);
             report.notes.extend(group);
-            let is_whole = report.is_intact() && completeness::check(&dir, &mut report.notes);
+            let is_whole =
+                report.is_intact() && completeness::check(&dir, settings.cloud, &mut report.notes);
             let text =
                 if command.json { json::check(&report) } else { text_report::check(&report) };
             Ok(print(&text, if is_whole { EXIT_OK } else { EXIT_PROBLEM }))
@@ -139,8 +140,8 @@ fn run(command: &Command) -> Result<u8, OpenError> {
             companions::replace_corrupt(&mut report, &command.out).map_err(|error| {
                 OpenError::Config(format!("cannot write to {}: {error}", command.out.display()))
             })?;
-            let is_whole =
-                completeness::check(&command.out, &mut report.found.notes) && report.is_complete();
+            let is_whole = completeness::check(&command.out, None, &mut report.found.notes)
+                && report.is_complete();
             let text =
                 if command.json { json::salvage(&report) } else { text_report::salvage(&report) };
             Ok(print(&text, if is_whole { EXIT_OK } else { EXIT_PROBLEM }))

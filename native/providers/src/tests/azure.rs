@@ -43,6 +43,15 @@ fn errors_with_one_status_are_told_apart_by_their_codes() {
 }
 
 #[test]
+fn an_endpoint_that_includes_the_container_is_named() {
+    let (endpoint, _) = serve("404 Not Found", "<Code>BlobNotFound</Code>");
+    let bucket = open_at(&format!("{endpoint}/test"), KEY, &[]).unwrap();
+    for error in [bucket.list("a", None, 1).unwrap_err(), bucket.folders("").unwrap_err()] {
+        assert!(error.to_string().contains("AZURE_ENDPOINT must not include"), "{error}");
+    }
+}
+
+#[test]
 fn uploads_carry_a_checksum() {
     let (endpoint, heads) = serve("201 Created", "");
     open_at(&endpoint, KEY, &[]).unwrap().create("a", Arc::new(*b"abc")).unwrap();
