@@ -56,6 +56,19 @@ pub(super) fn ambiguous<T>(why: &str, among: &[&History]) -> Result<T> {
     )))
 }
 
+/// Checks that the owner's timeline can be told from the others.
+///
+/// # Errors
+/// The owner records are missing, and only they would show whether a copy has taken over.
+pub fn check_owner_records(all: &[History]) -> Result<()> {
+    if all.iter().any(|it| it.lacks_owner_record) && all.iter().any(History::is_copy) {
+        let why = "the archive's folder owners/ is missing. If the archive was copied here, finish \
+                   copying it. Without that folder, any of these timelines may be the owner's";
+        return ambiguous(why, &all.iter().collect::<Vec<_>>());
+    }
+    Ok(())
+}
+
 impl Overview {
     pub(super) fn find(&self, timeline: Timeline) -> Option<&History> {
         self.histories.iter().find(|history| history.timeline == timeline)

@@ -5,13 +5,16 @@ mod cut;
 mod download;
 mod overview;
 mod plan;
+mod retry;
 mod stream;
 mod tiering;
 mod verify;
 
+pub use choice::check_owner_records;
 pub use download::{Request, Restored, StoreOptions, download, is_store, remove_store};
 pub use overview::{History, Ownership, Window, histories};
 pub(crate) use plan::latest_timeline;
+pub use retry::RetryingBucket;
 pub use verify::{Verification, verify};
 
 /// The state to restore.

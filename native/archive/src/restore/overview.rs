@@ -67,6 +67,8 @@ pub struct History {
     pub(super) known_frame: u64,
     /// Whether the header of its last chunk cannot be read.
     pub(super) has_corrupt_end: bool,
+    /// Whether it was an owner's, although the archive has no owner record.
+    pub(super) lacks_owner_record: bool,
 }
 
 /// The timelines that are not empty, from the oldest to the newest.
@@ -98,6 +100,12 @@ impl Overview {
                 _ if folder.is_marked_as_copy()? => Ownership::Copy,
                 _ => Ownership::Unrecorded,
             };
+            // Release 8adf7f8a wrote no owner records, but no reports or links either. A lifecycle
+            // rule that expires the records also expires the first epoch, which is as old.
+            history.lacks_owner_record = owners.number == 0
+                && !history.is_copy()
+                && (history.report.is_some() || history.parent().is_some())
+                && folder.exists(&folder.epoch_name(1))?;
             histories.push(history);
         }
         histories.sort_by_key(|it| (it.by_bucket_clock(it.started_ms), it.timeline));
@@ -189,6 +197,7 @@ impl History {
             skews: folder.skews()?,
             known_frame: 0,
             has_corrupt_end: has_corrupt_end == Some(true),
+            lacks_owner_record: false,
         })
     }
 

@@ -3,7 +3,7 @@
 use ferric_engine::history::{Flush, Timeline};
 
 use super::Target;
-use super::choice::{ambiguous, name};
+use super::choice::{ambiguous, check_owner_records, name};
 use super::overview::{History, Overview, Ownership, Window};
 use crate::objects::{Owners, Skew, SnapshotId, TOLERANCE_MS};
 use crate::time::show;
@@ -58,11 +58,13 @@ fn plan(overview: &Overview, target: Target, is_named: bool) -> Result<Plan> {
     if all.iter().all(|history| history.windows.is_empty()) {
         return refuse(match all.first().filter(|_| is_named) {
             Some(it) => format!("timeline {} has no complete snapshot; see --list", it.timeline),
-            None => "the archive has no complete snapshot, so nothing can be restored. If its \
-                     store is lost, delete its objects or use another location for a new store"
+            None => "the archive has no complete snapshot, so nothing can be restored. If it was \
+                     copied here, the copy may be unfinished: finish it. Otherwise, if its store \
+                     is lost, delete its objects or use another location for a new store"
                 .into(),
         });
     }
+    check_owner_records(all)?;
     match target {
         Target::Latest => latest(overview.current(u64::MAX)?),
         Target::Time(time_ms) => at_time(overview.current(time_ms)?, time_ms),

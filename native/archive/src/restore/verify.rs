@@ -6,6 +6,7 @@ use ferric_engine::history::Timeline;
 use ferric_engine::tools::Progress;
 
 use super::OnProgress;
+use super::choice::check_owner_records;
 use super::overview::{History, histories};
 use super::stream::ChunkStream;
 use crate::objects::{Folder, MAX_PARALLEL, Part};
@@ -40,7 +41,8 @@ impl Verification {
 /// Verifies one timeline, or all.
 ///
 /// # Errors
-/// The bucket does not answer, or has nothing to verify. Corruption is not an error.
+/// The bucket does not answer, has nothing to verify, or fails [`check_owner_records`].
+/// Corruption is not an error.
 pub fn verify(
     archive: &Archive,
     timeline: Option<Timeline>,
@@ -55,6 +57,7 @@ pub fn verify(
         }
     };
     let before = list()?;
+    check_owner_records(&before)?;
     let found = verify_all(archive, &before, progress)?;
     if found.problems.is_empty() {
         return Ok(found);

@@ -53,9 +53,13 @@ fn parts(world: &World) -> usize {
 
 /// Deletes the objects that release 8adf7f8a does not write.
 fn forget_owners(world: &mut World) {
+    delete_folders(world, &["owners/", "/copy/", "/verified/"]);
+}
+
+fn delete_folders(world: &mut World, folders: &[&str]) {
     world.servers.clear();
-    let is_new = |name: &String| name.starts_with("owners/") || name.contains("/copy/");
-    let names = world.bucket.names().into_iter().filter(is_new);
+    let is_inside = |name: &String| folders.iter().any(|folder| name.contains(folder));
+    let names = world.bucket.names().into_iter().filter(is_inside);
     names.for_each(|name| world.bucket.delete(&name).expect("deleted"));
 }
 
@@ -273,7 +277,8 @@ fn an_archive_whose_store_is_lost_before_any_snapshot_can_be_emptied_and_used_ag
     let workers = &mut world.servers[0].workers;
     while workers.coordinator.step() | workers.uploader.step() {}
     world.servers.clear();
-    assert!(world.refusal(Target::Latest).contains("delete its objects"));
+    let refusal = world.refusal(Target::Latest);
+    assert!(refusal.split_once("delete its objects").is_some_and(|it| it.0.contains("unfinished")));
     world.bucket.names().iter().for_each(|name| world.bucket.delete(name).expect("deleted"));
     assert!(!world.archive().is_in_use().expect("an answer"));
     world.add(SimIo::new(), BTreeMap::new());
@@ -297,4 +302,32 @@ fn a_link_through_an_expired_timeline_is_not_offered() {
     let all = histories(&world.archive()).expect("listed");
     let last = all.iter().find(|it| it.timeline == timelines[1]).expect("it has a log");
     assert_eq!(last.windows, []);
+}
+
+#[test]
+fn an_archive_copied_without_the_record_of_a_takeover_is_restored_only_by_timeline() {
+    let (mut world, timelines) = side_by_side();
+    assert_eq!((world.verify(0), world.take_over(1)), (Ok(()), Ok(())));
+    write(&mut world, 1);
+    let latest = world.state(1);
+    delete_folders(&mut world, &["owners/"]);
+    for target in [Target::Latest, Target::Time(world.clock.now_ms()), Target::BeforeFlush] {
+        let refusal = world.refusal(target);
+        assert!(refusal.contains("owners/ is missing"), "{refusal}");
+        assert_names(&refusal, &timelines);
+    }
+    let named = world.restore_while(Target::Latest, Some(timelines[1]), |_| {});
+    assert_eq!(named.map(|it| it.1), Ok(latest));
+}
+
+#[test]
+fn owner_records_are_not_needed_without_a_copy_or_once_they_have_expired() {
+    for (mut world, folders) in
+        [(long_lived(), &["owners/"][..]), (side_by_side().0, &["owners/", "/epochs/"])]
+    {
+        assert_eq!(world.verify(0), Ok(()));
+        let latest = world.state(0);
+        delete_folders(&mut world, folders);
+        assert_eq!(world.restore(Target::Latest), Ok(latest));
+    }
 }

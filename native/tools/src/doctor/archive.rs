@@ -4,8 +4,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use ferric_archive::restore::{History, Ownership, histories};
-use ferric_archive::{group_location, marked_group, marked_timeline, time};
+use ferric_archive::restore::{History, Ownership, check_owner_records, histories};
+use ferric_archive::{Archive, group_location, marked_group, marked_timeline, time};
 use ferric_bucket::Location;
 use ferric_config::{Environment, Settings};
 use ferric_engine::io::{Io, PosixIo};
@@ -31,13 +31,14 @@ pub(super) fn examine(settings: &Settings, running: Option<&Environment>) -> Vec
     let all = read(&location, settings);
     let io: Arc<dyn Io> = Arc::new(PosixIo);
     let part = ferric_server::groups::describe_directory(&io, data);
-    let mut findings =
-        match &all {
-            Ok(all) => contents(&location, all),
-            Err(error) => vec![Finding::new(SUBJECT, format!("{location}: {error}")).problem(
+    let mut findings = match &all {
+        Ok(all) => contents(&location, all),
+        Err(error) => {
+            vec![Finding::new(SUBJECT, failure_at(&location, &error.to_string())).problem(
                 "Nothing is archived. Check the location, its permissions and credentials.",
-            )],
-        };
+            )]
+        }
+    };
     let device = |path: &Path| path.ancestors().find_map(|it| Some(it.metadata().ok()?.dev()));
     findings.extend(part.map(|part| {
         Finding::new(SUBJECT, part).advise("Run doctor on a node of each other group too.")
@@ -92,14 +93,29 @@ fn verification(history: &History, now_ms: u64) -> Finding {
 }
 
 fn read(location: &Location, settings: &Settings) -> Outcome<Vec<History>> {
-    if let Location::Service(_) = location {
+    let bucket = match location {
         // A directory is not probed, because this user's files could lock the server out.
-        ferric_bucket::probe(&*location.open(&settings.bucket_options()?)?)?;
-    }
-    Ok(histories(&restore::open(location, || Ok(settings.clone()))?)?)
+        Location::Directory(_) => location.open(&Default::default())?,
+        Location::Service(_) => {
+            let bucket = location.open(&settings.bucket_options()?)?;
+            ferric_bucket::probe(&*bucket)?;
+            bucket
+        }
+    };
+    Ok(histories(&Archive::new(bucket))?)
+}
+
+/// Names the location once: the errors of requests already begin with it.
+pub(super) fn failure_at(location: &Location, error: &str) -> String {
+    let prefix = format!("{location}: ");
+    format!("{prefix}{}", error.strip_prefix(&prefix).unwrap_or(error))
 }
 
 fn contents(location: &Location, all: &[History]) -> Vec<Finding> {
+    if let Err(error) = check_owner_records(all) {
+        let finding = Finding::new(SUBJECT, failure_at(location, &error.to_string()));
+        return vec![finding.problem("A restore needs --timeline until the records are back.")];
+    }
     let eligible = all.iter().filter(|history| !history.is_copy());
     let order =
         |it: &&History| (it.ownership == Ownership::Owner, it.windows.last().map(|it| it.to_ms));
@@ -132,6 +148,14 @@ fn lag(metrics: &str) -> Option<Finding> {
 #[cfg(test)]
 mod tests {
     use super::super::finding::Severity;
+
+    #[test]
+    fn a_failure_names_its_location_once() {
+        let location = super::Location::Directory("/a".into());
+        for error in ["/a: refused", "refused"] {
+            assert_eq!(super::failure_at(&location, error), "/a: refused");
+        }
+    }
 
     #[test]
     fn a_long_lag_or_a_failure_is_a_problem() {

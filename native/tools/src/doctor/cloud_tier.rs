@@ -6,7 +6,7 @@ use std::time::Instant;
 use ferric_config::Settings;
 use ferric_engine::origin::TIER_MARKER;
 
-use super::archive::{is_copied, not_the_owner};
+use super::archive::{failure_at, is_copied, not_the_owner};
 use super::finding::Finding;
 use crate::text_report::size;
 
@@ -42,7 +42,7 @@ pub(super) fn examine(settings: &Settings, data: &Path) -> Vec<Finding> {
             let ms = began.elapsed().as_millis();
             Finding::new(SUBJECT, format!("{limit}; a test of {location} took {ms} ms"))
         }
-        Err(error) => Finding::new(SUBJECT, format!("{location} cannot be used: {error}"))
+        Err(error) => Finding::new(SUBJECT, failure_at(&location, &error))
             .problem("Remote values answer TRYAGAIN, and the disk fills. Check the bucket."),
     };
     let copy = is_copied(data, TIER_MARKER).then(|| not_the_owner("tier owner"));

@@ -7,11 +7,12 @@ mod moment;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
-use ferric_archive::restore::{Request, Target, histories, verify};
+use ferric_archive::restore::{Request, RetryingBucket, Target, histories, verify};
 use ferric_archive::{Archive, group_location};
 use ferric_bucket::Location;
-use ferric_config::{Settings, parse_size};
+use ferric_config::parse_size;
 use ferric_engine::history::Timeline;
 use ferric_engine::io::PosixIo;
 use ferric_engine::origin::TAKE_OVER_COMMAND;
@@ -57,6 +58,8 @@ full sync, 2 = nothing was restored or checked.
 /// The memory budget for opening the restored store. Its index may exceed that.
 const MEMORY_BUDGET_BYTES: u64 = 512 << 20;
 const MIN_LOCAL_LIMIT: u64 = 16 << 20;
+/// How long a failed read from an object store is retried.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default, PartialEq)]
 struct Options {
@@ -157,21 +160,21 @@ fn open_tier(options: &Options, dir: &Path) -> Outcome<Option<(Arc<CloudTier>, L
 }
 
 /// Opens an archive that exists.
-pub(crate) fn open(
-    location: &Location,
-    settings: impl FnOnce() -> Result<Settings, String>,
-) -> Outcome<Archive> {
-    let buckets = match location {
-        Location::Directory(_) => Default::default(),
-        Location::Service(_) => settings()?.bucket_options()?,
-    };
-    Ok(Archive::new(location.open(&buckets)?))
+fn open(location: &Location) -> Outcome<Archive> {
+    if let Location::Directory(_) = location {
+        return Ok(Archive::new(location.open(&Default::default())?));
+    }
+    let bucket = location.open(&bucket_settings()?.bucket_options()?)?;
+    let bucket = RetryingBucket::new(bucket, OUTAGE_TIMEOUT, |cause| {
+        eprintln!("ferricstore restore: {cause}; retrying for {} s", OUTAGE_TIMEOUT.as_secs());
+    });
+    Ok(Archive::new(Arc::new(bucket)))
 }
 
 fn execute(options: &Options) -> Outcome<u8> {
     let root = Location::parse(&options.archive)?;
     let others = match options.group {
-        None => open(&root, bucket_settings)?.other_groups()?,
+        None => open(&root)?.other_groups()?,
         Some(_) => Vec::new(),
     };
     if !others.is_empty() {
@@ -197,7 +200,7 @@ fn execute_one(
     location: &Location,
     dir: Option<&Path>,
 ) -> Outcome<(u8, Option<Summary>)> {
-    let archive = open(location, bucket_settings)?;
+    let archive = open(location)?;
     if !archive.is_in_use()? {
         return Err(format!("there is no archive at {location}").into());
     }
