@@ -11,6 +11,7 @@ use ferric_engine::{Access, Part};
 use ferric_values::pattern::is_option;
 
 use crate::node::context::{Context, Outcome};
+use crate::node::session::Session;
 
 /// Times that a script or transaction is restarted for cold keys before it waits for them.
 const MAX_RESTARTS: u32 = 3;
@@ -48,6 +49,15 @@ pub(super) fn limit_restarts(ctx: &mut Context<'_, '_>) -> Outcome {
         ctx.access.let_others_continue();
     }
     Ok(())
+}
+
+/// Called when a transaction has failed. If it was outdated, its next run reserves whole shards for
+/// its waits, because other commands would outdate that too.
+#[cold]
+pub(super) fn note_failure(access: &Access<'_>, session: &mut Session) {
+    if access.is_outdated() {
+        session.running.waiting_runs = MAX_SHARING_RUNS;
+    }
 }
 
 /// Records what a command needs from disk, for at most `max_keys` of its keys.

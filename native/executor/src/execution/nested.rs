@@ -82,6 +82,7 @@ pub fn nested(ctx: &mut Context<'_, '_>, entry: &'static CommandEntry, args: Arg
         ctx.reply.truncate(mark);
         ctx.events.rewind(events);
         ctx.lookups.rewind(lookup_mark);
+        ctx.access.check_before_wait().inspect_err(|_| cold::note_failure(ctx.access, session))?;
         ctx.access.wait_keeping(&mut fetched);
         memory::charge(Purpose::Fetched, fetched.charged_bytes())?;
     };

@@ -85,7 +85,10 @@ pub fn commit(ctx: &mut Context<'_, '_>) -> Outcome {
         ctx.access.keep_until_reported();
     }
     ctx.access.set_role(Role::Writer);
-    Ok(ctx.access.commit().inspect_err(|_| ctx.access.keep_locked(false))?)
+    Ok(ctx.access.commit().inspect_err(|_| {
+        ctx.access.keep_locked(false);
+        cold::note_failure(ctx.access, ctx.caller.session);
+    })?)
 }
 
 /// Makes sure that the transaction's messages will reach as many clients as PUBLISH has counted.

@@ -30,7 +30,7 @@ pub use listers::NameFilter;
 use listing::ListingChanges;
 pub(crate) use listing::{Listed, ListingChange};
 pub(crate) use names::{Name, NameLimit, Names};
-pub(crate) use reservation::{Parts, Reserved, Scope};
+pub(crate) use reservation::{KeyHashes, Parts, Reserved, Scope};
 use rewrites::Rewrites;
 pub(crate) use unsettled::Hidden;
 pub use unsettled::Promise;

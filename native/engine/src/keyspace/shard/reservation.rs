@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
+use ferric_runtime::random::HashSet;
 use ferric_runtime::sync::{Condvar, Mutex};
 use ferric_runtime::thread;
 
@@ -24,6 +25,9 @@ use super::{Shard, View};
 const MAX_CHECKS: u32 = 64;
 const SPINS_PER_CHECK: u32 = 50;
 const CHECKS_PER_YIELD: u32 = 16;
+
+/// The hashes of keys to reserve. Their owner can add more between two reservations without a copy.
+pub(crate) type KeyHashes = Arc<HashSet<u32>>;
 
 /// The part of a shard that a command is going to use.
 #[derive(Clone, Copy)]
@@ -55,8 +59,8 @@ pub(crate) struct Reservation {
 #[derive(Clone, Default)]
 pub(crate) struct Parts {
     is_whole: bool,
-    /// The sorted hashes of the keys of each long command.
-    keys: Vec<Arc<[u32]>>,
+    /// The keys of each long command.
+    keys: Vec<KeyHashes>,
     /// The hashes of the keys that transactions hold.
     held_keys: Vec<u32>,
 }
@@ -80,7 +84,7 @@ impl Parts {
     }
 
     fn long_keys_overlap(&self, scope: Scope<'_>) -> bool {
-        let is_reserved = |hash| self.keys.iter().any(|keys| keys.binary_search(hash).is_ok());
+        let is_reserved = |hash| self.keys.iter().any(|keys| keys.contains(hash));
         match scope {
             Scope::Keys(hashes) => hashes.iter().any(is_reserved),
             Scope::Shard => !self.keys.is_empty(),
@@ -152,7 +156,7 @@ impl Reservation {
 }
 
 /// Keeps a shard, or these keys of it, reserved until it is dropped.
-pub(crate) struct Reserved(Arc<View>, Option<Arc<[u32]>>);
+pub(crate) struct Reserved(Arc<View>, Option<KeyHashes>);
 
 impl Drop for Reserved {
     fn drop(&mut self) {
@@ -195,11 +199,15 @@ impl Shard {
         self.is_reserved() && self.view.reservation.parts.lock().keys_overlap(scope)
     }
 
-    /// Reserves the keys with these sorted hashes, or without any the whole shard. No other
+    /// Reserves the keys with these hashes, or without any the whole shard. No other
     /// reservation may cover them.
-    pub(crate) fn reserve(&mut self, keys: Option<Arc<[u32]>>) -> Reserved {
+    pub(crate) fn reserve(&mut self, keys: Option<KeyHashes>) -> Reserved {
         let mut parts = self.view.reservation.parts.lock();
-        debug_assert!(!parts.overlap(Scope::Keys(keys.as_deref().unwrap_or_default())));
+        debug_assert!(!parts.is_whole);
+        debug_assert!(keys.as_ref().is_none_or(|own| {
+            parts.keys.iter().all(|other| other.is_disjoint(own))
+                && !parts.held_keys.iter().any(|hash| own.contains(hash))
+        }));
         match &keys {
             Some(keys) => parts.keys.push(Arc::clone(keys)),
             None => parts.is_whole = true,

@@ -96,7 +96,7 @@ impl Access<'_> {
     /// Blocks until everything missing has been fetched into `set`. Nothing read before may still
     /// be in use, which `&mut self` guarantees. A transaction keeps its keys or shards reserved.
     pub fn wait_keeping(&mut self, set: &mut WorkingSet) {
-        if let Some(shards) = self.transaction.as_mut().and_then(|it| it.lend_for_wait()) {
+        if let Some(shards) = self.lend_for_wait() {
             let mut locked = super::Locked { access: self, shards };
             let _reserved = locked.reserve();
             return locked.unlocked(|access| access.wait_unlocked(set));

@@ -22,7 +22,7 @@ use super::locks::{Keeping, LockedShards, ascending};
 use super::transaction::Transaction;
 use super::{Access, Hint};
 use crate::format::error::Contended;
-use crate::keyspace::shard::Scope;
+use crate::keyspace::shard::{KeyHashes, Scope};
 use crate::store::core::Core;
 
 /// The most keys that a transaction holds one by one.
@@ -126,7 +126,8 @@ impl<'e> Access<'e> {
             }
         }
         held.declared = held.keys.len();
-        let mut transaction = Transaction::new(LockedShards::new(), self.blocking.then(Vec::new));
+        let mut transaction =
+            Transaction::new(LockedShards::new(), self.blocking.then(KeyHashes::default));
         transaction.held = Some(held);
         transaction.has_shared_shards = true;
         self.open(Box::new(transaction));

@@ -15,7 +15,7 @@ use smallvec::SmallVec;
 
 use super::{Access, Hint, Key, Role};
 use crate::format::error::Contended;
-use crate::keyspace::shard::{Hidden, Scope, Shard};
+use crate::keyspace::shard::{Hidden, KeyHashes, Scope, Shard};
 use crate::store::core::Core;
 
 /// Commands in a row that may reuse a lock before it is released for other threads.
@@ -53,11 +53,10 @@ pub(super) struct LockedKeys {
 }
 
 impl LockedKeys {
-    /// The hashes in ascending order, if there are any.
-    pub(super) fn sorted(&self) -> Option<Arc<[u32]>> {
-        let mut hashes = self.one.map_or_else(|| self.several.to_vec(), |hash| vec![hash]);
-        hashes.sort_unstable();
-        (!hashes.is_empty()).then(|| hashes.into())
+    /// The hashes, if there are any.
+    pub(super) fn hashes(&self) -> Option<KeyHashes> {
+        let hashes = self.one.as_ref().map_or(&self.several[..], std::slice::from_ref);
+        (!hashes.is_empty()).then(|| Arc::new(hashes.iter().copied().collect()))
     }
 }
 
@@ -343,6 +342,7 @@ impl<'e> Access<'e> {
                 queued.get_or_insert_with(|| core.keyspace.key_queue().join(scope));
             }
             if !self.guard.repin_after(|| reservation.wait(scope, is_long, deadline)) {
+                self.order.has_met_reservation = true;
                 return Err(Contended);
             }
         }

@@ -67,6 +67,8 @@ pub(super) struct Order<'e> {
     /// Set until [`Access::forget_clock`], so that short commands need not clear it.
     pub(super) has_read_expiry_clock: Cell<bool>,
     refusal: Option<Refusal>,
+    /// See [`Access::take_reservation_timeout`].
+    pub(super) has_met_reservation: bool,
     /// A write has to pass the gate, to be hidden, or to be refused.
     guards_writes: bool,
     is_read_only: bool,
@@ -88,6 +90,7 @@ impl Default for Order<'_> {
             has_priority: false,
             has_read_expiry_clock: Cell::new(false),
             refusal: None,
+            has_met_reservation: false,
             guards_writes: false,
             is_read_only: false,
             hides_writes: false,
@@ -190,6 +193,11 @@ impl<'e> Access<'e> {
             }
         }
         Some(Restart::AtOnce)
+    }
+
+    /// Whether a wait for a reservation, rather than for a lock, has timed out since the last call.
+    pub fn take_reservation_timeout(&mut self) -> bool {
+        std::mem::take(&mut self.order.has_met_reservation)
     }
 
     /// Whether the restart has the command's locks.

@@ -284,7 +284,7 @@ impl<'e> Locked<'_, 'e> {
         let keys = match &mut self.access.transaction {
             Some(transaction) if transaction.held.is_some() => return Vec::new(),
             Some(transaction) => transaction.narrow_reservation(),
-            None => self.access.locked_keys.sorted(),
+            None => self.access.locked_keys.hashes(),
         };
         let shards = self.shards.iter_mut().map(|(_, shard)| shard);
         let unreserved = shards.filter(|shard| !shard.has_reserved(Scope::NO_KEYS));

@@ -32,7 +32,7 @@ use crate::format::error::{Contended, ReadError, WriteError};
 use crate::format::meta::{Change as ChangeKind, Meta};
 use crate::keyspace::missing::Part;
 use crate::keyspace::object::Malformed;
-use crate::keyspace::shard::{Hidden, Parts, Reserved, Scope, Shard};
+use crate::keyspace::shard::{Hidden, KeyHashes, Parts, Reserved, Scope, Shard};
 use crate::keyspace::working_set::WorkingSet;
 use crate::store::core::Core;
 
@@ -44,10 +44,9 @@ pub(super) const MAX_TENTATIVE_REVERTS: u32 = 4;
 /// A resumed transaction copies a larger object only on a thread that may block.
 const MAX_QUICK_COPY_BYTES: usize = 64 << 10;
 /// A transaction that has used more keys than this reserves its whole shards.
-const MAX_RESERVED_KEYS: usize = 1024;
-/// The same for one that waits for the disk. Each wait copies their hashes, which at this number
-/// takes about as long as a read.
-const MAX_RESERVED_COLD_KEYS: usize = 128 << 10;
+const MAX_RESERVED_KEYS: usize = 2048;
+/// The same for one that waits for the disk. Their hashes then take a few megabytes.
+const MAX_RESERVED_COLD_KEYS: usize = 256 << 10;
 
 /// An open transaction.
 pub(super) struct Transaction<'e> {
@@ -67,7 +66,7 @@ pub(super) struct Transaction<'e> {
     /// lock, and may have seen a later time by then.
     taken: Vec<Parts>,
     /// The hashes of the keys that it has used; `None` if it may depend on others too.
-    used: Option<Vec<u32>>,
+    used: Option<KeyHashes>,
     /// Whether it has borrowed objects, and how often it has returned some to release its locks.
     has_tentative: bool,
     pub(super) reverts: u32,
@@ -80,7 +79,7 @@ pub(super) struct Transaction<'e> {
     pub(super) has_locked_late: bool,
     /// A command with a later time may have used one of its keys before it did.
     follows_later_command: bool,
-    /// Its commit has been refused for that reason.
+    /// It has to run again for that reason.
     is_outdated: bool,
     /// The pending flushes and swaps, if any.
     pub(super) arrangement: Option<Arrangement>,
@@ -106,7 +105,7 @@ pub(super) enum Newest<'k> {
 }
 
 impl<'e> Transaction<'e> {
-    pub(super) fn new(shards: LockedShards<'e>, used: Option<Vec<u32>>) -> Transaction<'e> {
+    pub(super) fn new(shards: LockedShards<'e>, used: Option<KeyHashes>) -> Transaction<'e> {
         Transaction {
             shards,
             held: None,
@@ -167,29 +166,24 @@ impl<'e> Transaction<'e> {
             self.used = None;
             return;
         };
-        used.extend_from_slice(hashes);
         let max =
             if self.lets_others_continue { MAX_RESERVED_COLD_KEYS } else { MAX_RESERVED_KEYS };
-        if used.len() > 2 * max {
-            used.sort_unstable();
-            used.dedup();
-            self.used.take_if(|used| used.len() > max);
+        let used = Arc::make_mut(used);
+        for &hash in hashes {
+            if used.insert(hash) && used.len() > max {
+                self.used = None;
+                return;
+            }
         }
     }
 
-    /// The sorted hashes of the keys to reserve for a long command; `None` for the whole shards.
+    /// The keys to reserve for a long command; `None` for the whole shards.
     /// With keys, it ends the reservation that an earlier wait for the disk has left.
-    pub(super) fn narrow_reservation(&mut self) -> Option<Arc<[u32]>> {
-        let used = self.used.as_mut()?;
-        #[expect(
-            clippy::stable_sort_primitive,
-            reason = "it merges the new hashes in linear time"
-        )]
-        used.sort();
-        used.dedup();
+    pub(super) fn narrow_reservation(&mut self) -> Option<KeyHashes> {
+        let used = self.used.clone()?;
         self.reserved.clear();
         self.has_shared_shards = true;
-        Some(used[..].into())
+        Some(used)
     }
 
     /// Takes back the locks that a command borrowed.
@@ -216,7 +210,7 @@ impl<'e> Transaction<'e> {
         self.shards = shards;
         self.reverts = 0;
         if let (Some(held), Some(used)) = (self.held.take(), &mut self.used) {
-            used.extend(held.hashes());
+            Arc::make_mut(used).extend(held.hashes());
         }
     }
 
@@ -242,12 +236,6 @@ impl<'e> Transaction<'e> {
     pub(super) fn changed_shards(&self, core: &Core) -> SmallVec<[u16; 8]> {
         let claimed = self.claimed.iter().map(|(_, name)| core.shard_of(name));
         ascending(self.pending.all().map(|change| change.key().shard).chain(claimed))
-    }
-
-    /// Lends the locked shards for a wait that reserves only the used keys, if that is possible.
-    pub(super) fn lend_for_wait(&mut self) -> Option<LockedShards<'e>> {
-        (self.lets_others_continue && self.used.is_some() && self.held.is_none())
-            .then(|| std::mem::take(&mut self.shards))
     }
 
     /// See [`Access::wait_keeping`].
@@ -361,7 +349,7 @@ impl<'e> Access<'e> {
         self.keep_locked(false);
         // One that meets a reserved key is run again with all shards, and waits here for that key.
         // It then keeps its shards whole, so that this cannot happen again.
-        let used = (self.blocking && shards.is_some()).then(Vec::new);
+        let used = (self.blocking && shards.is_some()).then(KeyHashes::default);
         let shards = match shards {
             Some(numbers) => self.take_locks(&ascending(numbers), Scope::NO_KEYS)?,
             None => {
@@ -409,6 +397,52 @@ impl<'e> Access<'e> {
         if let Some(transaction) = &mut self.transaction {
             transaction.used = None;
         }
+    }
+
+    /// Lends the locked shards for a wait that reserves only the used keys, if that is possible.
+    pub(super) fn lend_for_wait(&mut self) -> Option<LockedShards<'e>> {
+        let depends_on_time = self.depends_on_time();
+        let transaction =
+            self.transaction.as_mut().filter(|it| it.lets_others_continue && it.held.is_none())?;
+        if depends_on_time {
+            // Uses are noted by classes of keys, so nearly any other command would outdate it.
+            transaction.used = None;
+        }
+        transaction.used.is_some().then(|| std::mem::take(&mut transaction.shards))
+    }
+
+    #[inline]
+    fn depends_on_time(&self) -> bool {
+        self.uses_clock.get() || self.has_met_expiry
+    }
+
+    /// Fails if the open transaction depends on its time, and follows a command with a later one.
+    #[inline]
+    fn check_time(&mut self) -> Result<(), Contended> {
+        if self.transaction.as_ref().is_some_and(|it| it.follows_later_command)
+            && self.depends_on_time()
+            && !is_broken("a script keeps its time after a later command")
+            && let Some(transaction) = &mut self.transaction
+        {
+            probe::mark("a transaction restarted for its time");
+            transaction.is_outdated = true;
+            return Err(transaction.note_conflict());
+        }
+        Ok(())
+    }
+
+    /// Saves the remaining reads of a transaction that cannot commit. One that holds keys goes on,
+    /// to learn all [keys for its rerun](Access::keys_for_rerun).
+    ///
+    /// # Errors
+    /// It [is outdated](Access::is_outdated).
+    pub fn check_before_wait(&mut self) -> Result<(), Contended> {
+        if self.holds_keys() { Ok(()) } else { self.check_time() }
+    }
+
+    /// Whether the open transaction has failed because a later command may have used its keys first.
+    pub fn is_outdated(&self) -> bool {
+        self.transaction.as_ref().is_some_and(|transaction| transaction.is_outdated)
     }
 
     /// Waits for what is missing with the shards reserved instead of locked.
@@ -481,15 +515,7 @@ impl<'e> Access<'e> {
     /// See [`WriteError`]; nothing has happened then. One that holds keys may also find that it
     /// [needs more shards](Access::needs_more_shards), and has to be rolled back.
     pub fn commit(&mut self) -> Result<(), WriteError> {
-        if let Some(transaction) = &mut self.transaction
-            && transaction.follows_later_command
-            && (self.uses_clock.get() || self.has_met_expiry)
-            && !is_broken("a script keeps its time after a later command")
-        {
-            probe::mark("a transaction restarted for its time");
-            transaction.is_outdated = true;
-            return Err(ReadError::from(transaction.note_conflict()).into());
-        }
+        self.check_time().map_err(ReadError::from)?;
         if self.holds_keys() {
             self.lock_for_commit().map_err(ReadError::from)?;
         }
@@ -777,4 +803,21 @@ struct Before {
     place: Option<usize>,
     /// Whether the store has the key.
     stored: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reservation_does_not_copy_the_used_keys() {
+        let used = KeyHashes::default();
+        let address = Arc::as_ptr(&used);
+        let mut transaction = Transaction::new(LockedShards::new(), Some(used));
+        for hash in 0..100 {
+            transaction.note_used(Scope::Keys(&[0, hash]));
+            let reserved = transaction.narrow_reservation().expect("few keys");
+            assert_eq!((Arc::as_ptr(&reserved), reserved.len()), (address, hash as usize + 1));
+        }
+    }
 }

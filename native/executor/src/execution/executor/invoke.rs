@@ -279,6 +279,13 @@ impl<'c> Batch<'c> {
         let threshold = self.server.config().busy_threshold();
         let script = is_contended.then(|| self.server.node.scripts.busy(threshold)).flatten();
         let Some(text) = script.map(Kind::busy) else { return fault };
+        // A cold script releases its locks at its next read, so a longer wait will get them.
+        if !self.access.take_reservation_timeout()
+            && !self.long
+            && self.server.node.scripts.has_cold_run()
+        {
+            return fault;
+        }
         let refused = Refusal::of(entry, text);
         // Clients treat any reply to EXEC as the end of their transaction.
         Fault::Bytes(self.fail_multi(refused).text)

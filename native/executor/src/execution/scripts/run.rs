@@ -180,6 +180,7 @@ fn interpret(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Faul
         allowance: if long { LONG_LIMITS } else { short },
     };
     let Worker { interpreter, replies: [reply, inner], .. } = &mut *worker;
+    let _cold = (long && ctx.access.may_block()).then(|| scripts.begin_cold_run());
     let running =
         long.then(|| scripts.running.begin(interpreter.watch(), call, ctx.caller.session.client()));
     let (db, now_us, started) = (ctx.caller.session.db(), ctx.now_us, long.then(time::now));

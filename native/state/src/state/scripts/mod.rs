@@ -53,6 +53,8 @@ pub struct Scripts {
     published_libraries: ArcSwapOption<(Arc<Libraries>, Lsn)>,
     pub pool: Pool,
     pub running: Running,
+    /// Has another reference for each running script that may wait for the disk.
+    cold_runs: Arc<()>,
     /// Whether scripts may call DEBUG, for tests of the replies that scripts receive.
     pub may_debug: AtomicBool,
     /// The other nodes get every script, so that EVALSHA works when one of them leads.
@@ -70,6 +72,7 @@ impl Scripts {
             libraries: RwLock::default(),
             pool: Pool::new(enabled),
             running: Running::default(),
+            cold_runs: Arc::default(),
             may_debug: AtomicBool::default(),
             mesh: Arc::clone(mesh),
         }
@@ -77,6 +80,16 @@ impl Scripts {
 
     pub fn allow_debug(&self, allowed: bool) {
         self.may_debug.store(allowed, Relaxed);
+    }
+
+    /// Counts a script that may wait for the disk, until the result is dropped.
+    pub fn begin_cold_run(&self) -> Arc<()> {
+        Arc::clone(&self.cold_runs)
+    }
+
+    /// Whether a running script may wait for the disk.
+    pub fn has_cold_run(&self) -> bool {
+        Arc::strong_count(&self.cold_runs) > 1
     }
 
     /// The script with this digest.

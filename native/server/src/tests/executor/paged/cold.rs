@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
+use ferric_commands::slot::shard_of;
 use ferric_engine::Missing;
 use ferric_runtime::channel::recv;
 use ferric_runtime::{sim, thread};
@@ -11,12 +12,24 @@ use ferric_runtime::{sim, thread};
 use super::reserved::waits;
 use super::store::{LITTLE_MEMORY, Store};
 use crate::base::progress::Next;
+use crate::node::server::Server;
 use crate::testing::{encode, local_peer};
 
 const KEYS: usize = 2200;
 
 /// Returns which of `writes` wait while `input` is between two reads from disk, and its reply.
 fn waiting_during(input: Vec<u8>, reads_before: u64, writes: &[&str]) -> (Vec<bool>, Vec<u8>) {
+    let write = |server: &Arc<Server>| writes.iter().map(|write| waits(server, write)).collect();
+    let (waiting, reply, _) = between_reads(input, reads_before, write);
+    (waiting, reply)
+}
+
+/// Calls `act` while `input` is between two reads. Also returns its reply and its number of reads.
+fn between_reads<T>(
+    input: Vec<u8>,
+    reads_before: u64,
+    act: impl FnOnce(&Arc<Server>) -> T,
+) -> (T, Vec<u8>, u64) {
     let mut store = Store::new(0, LITTLE_MEMORY);
     for first in 0..100 {
         let pairs = (first..KEYS).step_by(100).map(|n| format!(" key{n} {n:02000}"));
@@ -24,7 +37,7 @@ fn waiting_during(input: Vec<u8>, reads_before: u64, writes: &[&str]) -> (Vec<bo
     }
     let store = store.reopened();
     store.engine().sweep_now();
-    let reads_before = store.stats().fetch_reads + reads_before;
+    let at_start = store.stats().fetch_reads;
     let shared = Arc::new(store.fixture.server);
     let server = Arc::clone(&shared);
     let client = thread::spawn(move || {
@@ -45,7 +58,7 @@ fn waiting_during(input: Vec<u8>, reads_before: u64, writes: &[&str]) -> (Vec<bo
         }
     });
     let server = &*shared;
-    while server.engine().stats().fetch_reads < reads_before {
+    while server.engine().stats().fetch_reads < at_start + reads_before {
         assert!(!client.is_finished(), "it has read too little");
         thread::yield_now();
     }
@@ -53,10 +66,69 @@ fn waiting_during(input: Vec<u8>, reads_before: u64, writes: &[&str]) -> (Vec<bo
     let (stopped_disk, resumed) = channel::<()>();
     server.engine().fetch(Missing::default(), Box::new(move || _ = recv(&resumed)));
     thread::sleep(Duration::from_millis(1));
-    let waiting = writes.iter().map(|write| waits(server, write)).collect();
+    let result = act(&shared);
     assert!(!client.is_finished());
     drop(stopped_disk);
-    (waiting, client.join().expect("it ends"))
+    let reply = client.join().expect("it ends");
+    (result, reply, server.engine().stats().fetch_reads - at_start)
+}
+
+/// A script that reads all keys, and an expiry before the key with this number.
+fn script_with_expiry_at(number: usize) -> Vec<u8> {
+    let script = format!(
+        "for n=0,{KEYS} do \
+         if n=={number} then redis.call('SET','ttl',1,'PX',9) redis.call('PTTL','ttl') end \
+         redis.call('GET','key'..n) end return 1"
+    );
+    encode(&[b"EVAL", script.as_bytes(), b"0"])
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_cold_script_that_depends_on_the_time_is_repeated_only_up_to_that_point_and_only_once() {
+    for number in [0, KEYS / 2, KEYS] {
+        sim::run(1, move || {
+            let (writer, reply, reads) =
+                between_reads(script_with_expiry_at(number), 200, |server| {
+                    let server = Arc::clone(server);
+                    thread::spawn(move || {
+                        // Writes after every hundred reads, until the script's thread has ended.
+                        let mut last = 0;
+                        while Arc::strong_count(&server) > 2 {
+                            let reads = server.engine().stats().fetch_reads;
+                            if reads >= last + 100 {
+                                last = reads;
+                                sim::skip(Duration::from_millis(2));
+                                server.engine().enter(server.engine().clock_ms()).publish_clock();
+                                waits(&server, &format!("SET other{reads} 1"));
+                            }
+                            thread::yield_now();
+                        }
+                    })
+                });
+            writer.join().expect("it ends");
+            assert_eq!(reply, b":1\r\n");
+            assert!(reads < (KEYS + number + 200) as u64, "{reads} reads for {number}");
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_cold_script_causes_busy_for_its_keys_but_not_for_a_briefly_locked_shard() {
+    sim::run(1, || {
+        between_reads(script_with_expiry_at(KEYS + 1), 200, |server| {
+            assert!(!waits(server, "CONFIG SET busy-reply-threshold 1"));
+            let mut session = server.connect(local_peer(3)).expect("accepted");
+            let mut out = Vec::new();
+            server.execute(&mut session, b"DEL key0\r\n", &mut out, false);
+            assert!(out.starts_with(b"-BUSY"));
+            let mut access = server.engine().enter(server.engine().clock_ms());
+            let key = access.key(0, shard_of(b"other", server.shards()), b"other");
+            let _locked = access.acquire(&key).expect("not reserved");
+            assert!(waits(server, "INCR other"));
+        });
+    });
 }
 
 #[test]
