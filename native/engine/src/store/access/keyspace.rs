@@ -336,7 +336,9 @@ impl Access<'_> {
     fn catch_up_for_listing(&mut self, has_expiry: impl FnOnce() -> bool) {
         if let Some(transaction) = &mut self.transaction {
             transaction.note_unnamed_keys();
-            self.has_met_expiry |= has_expiry();
+            if has_expiry() {
+                self.first_expiry_ms = 0;
+            }
         } else if self.order.role == Role::Command {
             self.catch_up();
         }

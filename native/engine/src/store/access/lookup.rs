@@ -354,9 +354,13 @@ impl Access<'_> {
     /// Notes whether the open transaction's result depends on its time.
     #[inline(always)]
     fn note_met(&mut self, meta: Meta) {
-        if self.transaction.is_some() {
-            self.has_met_expiry |= meta.expiry_ms != 0
-                || meta.flags != 0 && self.core.collections.codec().has_expiring_parts(meta);
+        if self.transaction.is_none() {
+            return;
+        }
+        if meta.flags != 0 && self.core.collections.codec().has_expiring_parts(meta) {
+            self.first_expiry_ms = 0;
+        } else if meta.expiry_ms != 0 {
+            self.first_expiry_ms = self.first_expiry_ms.min(meta.expiry_ms);
         }
     }
 

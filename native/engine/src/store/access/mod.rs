@@ -148,8 +148,9 @@ pub struct Access<'e> {
     margin_ms: u64,
     /// The result depends on the clock, as when an expired key was left in place.
     uses_clock: Cell<bool>,
-    /// The open transaction has found a key that has an expiry.
-    has_met_expiry: bool,
+    /// The earliest expiry of the keys that the open transaction has found: `u64::MAX` if they have
+    /// none, and 0 if it is unknown.
+    first_expiry_ms: u64,
     order: order::Order<'e>,
     notes: notes::Notes<'e>,
     /// The second with which accesses to keys are recorded.
@@ -205,7 +206,7 @@ impl<'e> Access<'e> {
             clock_ms: now_ms,
             margin_ms: 0,
             uses_clock: Cell::new(false),
-            has_met_expiry: false,
+            first_expiry_ms: u64::MAX,
             order: order::Order::default(),
             notes: notes::Notes::default(),
             now_s: core.time.steady_s(now_ms),

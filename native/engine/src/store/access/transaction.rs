@@ -47,6 +47,8 @@ const MAX_QUICK_COPY_BYTES: usize = 64 << 10;
 const MAX_RESERVED_KEYS: usize = 2048;
 /// The same for one that waits for the disk. Their hashes then take a few megabytes.
 const MAX_RESERVED_COLD_KEYS: usize = 256 << 10;
+/// An expiry that is this near is likely to pass before a transaction that waits has ended.
+const NEAR_EXPIRY_MS: u64 = 2_000;
 
 /// An open transaction.
 pub(super) struct Transaction<'e> {
@@ -368,7 +370,7 @@ impl<'e> Access<'e> {
     #[inline]
     pub(super) fn open(&mut self, transaction: Box<Transaction<'e>>) {
         self.catch_up();
-        self.has_met_expiry = false;
+        self.first_expiry_ms = u64::MAX;
         self.transaction = Some(transaction);
     }
 
@@ -411,9 +413,10 @@ impl<'e> Access<'e> {
         transaction.used.is_some().then(|| std::mem::take(&mut transaction.shards))
     }
 
-    #[inline]
+    /// Whether the open transaction could have another result at the latest command's time.
     fn depends_on_time(&self) -> bool {
-        self.uses_clock.get() || self.has_met_expiry
+        let latest_ms = self.core.command_clock.latest_ms().max(self.now_ms);
+        self.uses_clock.get() || self.first_expiry_ms <= latest_ms + NEAR_EXPIRY_MS
     }
 
     /// Fails if the open transaction depends on its time, and follows a command with a later one.

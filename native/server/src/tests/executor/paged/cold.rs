@@ -149,6 +149,20 @@ fn a_script_that_waits_for_the_disk_holds_up_only_the_writers_of_keys_that_it_ha
 
 #[test]
 #[ignore = "slow"]
+fn a_cold_script_holds_up_other_writers_only_for_an_expiry_that_is_near() {
+    for (seconds, is_near) in [(3600, false), (1, true)] {
+        sim::run(1, move || {
+            let script =
+                format!("redis.call('GET','ttl') for n=0,{KEYS} do redis.call('GET','key'..n) end");
+            let set = format!("SET ttl 1 EX {seconds}\r\n").into_bytes();
+            let input = [set, encode(&[b"EVAL", script.as_bytes(), b"0"])].concat();
+            assert_eq!(waiting_during(input, 200, &["INCR other", "INCR ttl"]).0, [is_near, true]);
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_transaction_that_waits_for_the_disk_keeps_its_watched_keys() {
     sim::run(1, || {
         let reads: String = (0..KEYS).map(|n| format!("GETRANGE key{n} 0 0\r\n")).collect();
