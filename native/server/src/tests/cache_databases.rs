@@ -111,7 +111,7 @@ fn a_cache_that_outruns_the_disk_waits_while_reads_and_the_queue_go_on() {
     let stalled = fixture.stop_disk();
     assert!(!waits(&mut fixture, "SET first frame"));
     thread::sleep(Duration::from_millis(10));
-    assert!((100..110).contains(&flood(&mut fixture, 500)));
+    assert!((50..55).contains(&flood(&mut fixture, 500)));
     let (sender, woken) = std::sync::mpsc::channel();
     assert!(fixture.session.wait_for_job(Box::new(move || _ = sender.send(()))).is_none());
 
