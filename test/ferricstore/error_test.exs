@@ -23,6 +23,7 @@ defmodule FerricStore.ErrorTest do
     stopped: {false, 503},
     disconnected: {false, 503},
     too_many_clients: {false, 429},
+    script_holds_memory: {false, 503},
     scripting_off: {false, 400},
     id_reused: {false, 422},
     listen_failed: {false, 400},
