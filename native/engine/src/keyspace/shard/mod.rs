@@ -8,6 +8,7 @@ mod names;
 mod reservation;
 mod rewrites;
 mod unsettled;
+mod uses;
 mod view;
 
 use std::sync::Arc;
@@ -34,10 +35,9 @@ pub(crate) use reservation::{KeyHashes, Parts, Reserved, Scope};
 use rewrites::Rewrites;
 pub(crate) use unsettled::Hidden;
 pub use unsettled::Promise;
+pub(crate) use uses::UseWatch;
+use uses::Uses;
 pub(crate) use view::{NO_BATCH, View};
-
-/// The times of keys' last uses are remembered by this many hash classes.
-const USE_CLASSES: usize = 256;
 
 /// One key space's part of a shard.
 pub(crate) struct Space {
@@ -145,7 +145,7 @@ pub(crate) struct Shard {
     /// Entries whose values are known to be corrupt.
     pub corrupt_values: CorruptValues,
     pub rewrites: Rewrites,
-    used_ms: [u64; USE_CLASSES],
+    pub uses: Uses,
 }
 
 impl Shard {
@@ -159,14 +159,8 @@ impl Shard {
             names: Names::default(),
             corrupt_values: CorruptValues::default(),
             rewrites: Rewrites::default(),
-            used_ms: [0; USE_CLASSES],
+            uses: Uses::default(),
         }
-    }
-
-    /// The latest time of a command that has locked the key with this hash, or one of its class.
-    #[inline(always)]
-    pub(crate) fn used_ms(&mut self, hash: u32) -> &mut u64 {
-        &mut self.used_ms[hash as usize % USE_CLASSES]
     }
 
     /// Publishes the current state of a keyspace to lock-free readers.

@@ -260,12 +260,9 @@ impl<'e> Access<'e> {
     /// Whether [`Access::take_place`] has nothing to do for a key of this locked shard.
     #[inline(always)]
     pub(super) fn has_place(&self, shard: &mut Shard, hash: u32) -> bool {
-        let used_ms = shard.used_ms(hash);
-        let is_regular = *used_ms <= self.clock_ms && !self.is_behind();
-        if is_regular {
-            *used_ms = self.clock_ms;
-        }
-        is_regular && !shard.view.unsettled.any()
+        !self.is_behind()
+            && shard.uses.note_quickly(hash, self.clock_ms)
+            && !shard.view.unsettled.any()
     }
 
     /// Places a command that has just locked these keys after all earlier users of them. Without
@@ -303,11 +300,9 @@ impl<'e> Access<'e> {
         let latest_ms = self.core.command_clock.latest_ms();
         for key in keys {
             let place = shards.partition_point(|(number, _)| *number < key.shard);
-            let used_ms = shards[place].1.used_ms(key.hash);
-            // A time in the future is from before the clock was set back.
-            if *used_ms <= self.clock_ms || *used_ms > latest_ms {
-                *used_ms = self.clock_ms;
-            } else if let Some(transaction) = &mut self.transaction {
+            if !shards[place].1.uses.note(key.hash, self.clock_ms, latest_ms)
+                && let Some(transaction) = &mut self.transaction
+            {
                 transaction.note_later_use(key);
             }
         }

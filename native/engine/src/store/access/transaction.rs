@@ -15,6 +15,7 @@
 //! A transaction can also work like that [throughout](super::held_keys).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ferric_runtime::random::HashSet;
 use ferric_runtime::sim::probe::{self, is_broken};
@@ -32,7 +33,7 @@ use crate::format::error::{Contended, ReadError, WriteError};
 use crate::format::meta::{Change as ChangeKind, Meta};
 use crate::keyspace::missing::Part;
 use crate::keyspace::object::Malformed;
-use crate::keyspace::shard::{Hidden, KeyHashes, Parts, Reserved, Scope, Shard};
+use crate::keyspace::shard::{Hidden, KeyHashes, Parts, Reserved, Scope, Shard, UseWatch};
 use crate::keyspace::working_set::WorkingSet;
 use crate::store::core::Core;
 
@@ -47,6 +48,10 @@ const MAX_QUICK_COPY_BYTES: usize = 64 << 10;
 const MAX_RESERVED_KEYS: usize = 2048;
 /// The same for one that waits for the disk. Their hashes then take a few megabytes.
 const MAX_RESERVED_COLD_KEYS: usize = 256 << 10;
+/// The keys of other commands that are told apart meanwhile, in all shards together.
+const MAX_WATCHED_USES: usize = 256 << 10;
+/// The wait for a shard that a transaction may never need, to watch the uses of its keys.
+const WATCH_TIMEOUT: Duration = Duration::from_millis(10);
 /// An expiry that is this near is likely to pass before a transaction that waits has ended.
 const NEAR_EXPIRY_MS: u64 = 2_000;
 
@@ -60,8 +65,8 @@ pub(super) struct Transaction<'e> {
     pub(super) hidden: Vec<Hidden<'e>>,
     /// Whether it waits for keys on disk instead of being run again.
     pub(super) waits: bool,
-    /// See [`Access::let_others_continue`].
-    lets_others_continue: bool,
+    /// Set if it [lets others continue](Access::let_others_continue).
+    watch: Option<UseWatch>,
     /// Its shard reservations, from the first wait on.
     reserved: Vec<Reserved>,
     /// What others had reserved when it got its time. They can release a key without its shard's
@@ -77,7 +82,7 @@ pub(super) struct Transaction<'e> {
     has_met_reserved_key: bool,
     /// Others have been able to use keys that it had yet to use.
     pub(super) has_shared_shards: bool,
-    /// The clock had advanced when it exchanged its keys for shards.
+    /// The clock may have advanced before it got its shards, in exchange for keys or after a wait.
     pub(super) has_locked_late: bool,
     /// A command with a later time may have used one of its keys before it did.
     follows_later_command: bool,
@@ -113,7 +118,7 @@ impl<'e> Transaction<'e> {
             held: None,
             hidden: Vec::new(),
             waits: false,
-            lets_others_continue: false,
+            watch: None,
             reserved: Vec::new(),
             taken: Vec::new(),
             used,
@@ -168,8 +173,7 @@ impl<'e> Transaction<'e> {
             self.used = None;
             return;
         };
-        let max =
-            if self.lets_others_continue { MAX_RESERVED_COLD_KEYS } else { MAX_RESERVED_KEYS };
+        let max = if self.watch.is_some() { MAX_RESERVED_COLD_KEYS } else { MAX_RESERVED_KEYS };
         let used = Arc::make_mut(used);
         for &hash in hashes {
             if used.insert(hash) && used.len() > max {
@@ -387,9 +391,20 @@ impl<'e> Access<'e> {
     /// used. Even with all shards, it may then [have to run again](Access::needs_more_shards).
     pub fn let_others_continue(&mut self) {
         // One that is resumed has used keys before.
-        if let Some(transaction) = self.transaction.as_mut().filter(|it| it.patched.is_none()) {
-            transaction.lets_others_continue = true;
-            transaction.used.get_or_insert_default();
+        let Some(transaction) = self.transaction.as_mut().filter(|it| it.patched.is_none()) else {
+            return;
+        };
+        transaction.used.get_or_insert_default();
+        let watch = transaction.watch.insert(UseWatch::default());
+        let shards = self.core.keyspace.shards();
+        let max_keys = MAX_WATCHED_USES / shards.len();
+        let start = |shard: &mut Shard| shard.uses.watch(watch, self.clock_ms, max_keys);
+        if transaction.held.is_none() {
+            transaction.shards.iter_mut().for_each(|(_, shard)| start(shard));
+        } else {
+            // A shard that is left out is more likely to make the transaction run again.
+            let locked = shards.iter().filter_map(|shard| shard.try_write_for(WATCH_TIMEOUT));
+            locked.for_each(|mut shard| start(&mut shard));
         }
     }
 
@@ -403,14 +418,11 @@ impl<'e> Access<'e> {
 
     /// Lends the locked shards for a wait that reserves only the used keys, if that is possible.
     pub(super) fn lend_for_wait(&mut self) -> Option<LockedShards<'e>> {
-        let depends_on_time = self.depends_on_time();
         let transaction =
-            self.transaction.as_mut().filter(|it| it.lets_others_continue && it.held.is_none())?;
-        if depends_on_time {
-            // Uses are noted by classes of keys, so nearly any other command would outdate it.
-            transaction.used = None;
-        }
-        transaction.used.is_some().then(|| std::mem::take(&mut transaction.shards))
+            self.transaction.as_mut().filter(|it| it.watch.is_some() && it.held.is_none())?;
+        transaction.used.as_ref()?;
+        transaction.has_locked_late = true;
+        Some(std::mem::take(&mut transaction.shards))
     }
 
     /// Whether the open transaction could have another result at the latest command's time.

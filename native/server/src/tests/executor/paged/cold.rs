@@ -11,6 +11,7 @@ use ferric_runtime::{sim, thread};
 
 use super::reserved::waits;
 use super::store::{LITTLE_MEMORY, Store};
+use crate::base::clock::wall_clock_us;
 use crate::base::progress::Next;
 use crate::node::server::Server;
 use crate::testing::{encode, local_peer};
@@ -83,32 +84,51 @@ fn script_with_expiry_at(number: usize) -> Vec<u8> {
     encode(&[b"EVAL", script.as_bytes(), b"0"])
 }
 
+/// Runs these writes at a later time than that of any command before. Returns whether one waits.
+fn waits_later(server: &Arc<Server>, mut writes: impl Iterator<Item = String>) -> bool {
+    sim::skip(Duration::from_millis(2));
+    server.engine().enter(server.engine().clock_ms()).publish_clock();
+    writes.any(|write| waits(server, &write))
+}
+
 #[test]
 #[ignore = "slow"]
-fn a_cold_script_that_depends_on_the_time_is_repeated_only_up_to_that_point_and_only_once() {
-    for number in [0, KEYS / 2, KEYS] {
+fn a_cold_script_that_depends_on_the_time_neither_holds_up_other_writers_nor_runs_again() {
+    for (number, reads_before) in [(0, 20), (0, 200), (KEYS / 2, 200), (KEYS, 200)] {
         sim::run(1, move || {
-            let (writer, reply, reads) =
-                between_reads(script_with_expiry_at(number), 200, |server| {
-                    let server = Arc::clone(server);
-                    thread::spawn(move || {
-                        // Writes after every hundred reads, until the script's thread has ended.
-                        let mut last = 0;
-                        while Arc::strong_count(&server) > 2 {
-                            let reads = server.engine().stats().fetch_reads;
-                            if reads >= last + 100 {
-                                last = reads;
-                                sim::skip(Duration::from_millis(2));
-                                server.engine().enter(server.engine().clock_ms()).publish_clock();
-                                waits(&server, &format!("SET other{reads} 1"));
-                            }
-                            thread::yield_now();
-                        }
-                    })
+            // Enough for every class of keys in every shard.
+            let writes = (0..4000).map(|n| format!("INCR other{n}"));
+            let (has_waited, reply, reads) =
+                between_reads(script_with_expiry_at(number), reads_before, |server| {
+                    waits_later(server, writes)
                 });
-            writer.join().expect("it ends");
+            assert!(!has_waited);
             assert_eq!(reply, b":1\r\n");
-            assert!(reads < (KEYS + number + 200) as u64, "{reads} reads for {number}");
+            assert!(reads < (KEYS + 100) as u64, "{reads} reads for {number}");
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_cold_script_that_depends_on_the_time_runs_again_after_a_later_write_of_one_of_its_keys() {
+    for read in ["redis.call('EXISTS','last')", "#redis.call('KEYS','last')"] {
+        sim::run(1, move || {
+            let script = format!(
+                "redis.call('SET','start',1,'PX',90000) \
+                 for n=0,{KEYS} do redis.call('GET','key'..n) end \
+                 return {read}..' '..redis.call('PEXPIRETIME','start') - 90000"
+            );
+            let input = encode(&[b"EVAL", script.as_bytes(), b"0"]);
+            let (before_ms, reply, _) = between_reads(input, 200, |server| {
+                let before_ms = wall_clock_us() / 1000;
+                assert!(!waits_later(server, ["INCR last".into()].into_iter()));
+                before_ms
+            });
+            let reply = String::from_utf8(reply).expect("text");
+            let (_, started_ms) = reply.trim_end().split_once("\n1 ").expect("it sees the write");
+            let started_ms: u64 = started_ms.parse().expect("a time");
+            assert!(started_ms > before_ms, "{read}: {started_ms} is not after {before_ms}");
         });
     }
 }
@@ -149,14 +169,14 @@ fn a_script_that_waits_for_the_disk_holds_up_only_the_writers_of_keys_that_it_ha
 
 #[test]
 #[ignore = "slow"]
-fn a_cold_script_holds_up_other_writers_only_for_an_expiry_that_is_near() {
-    for (seconds, is_near) in [(3600, false), (1, true)] {
+fn a_cold_script_that_has_used_a_key_with_an_expiry_holds_up_only_its_writers() {
+    for seconds in [3600, 1] {
         sim::run(1, move || {
             let script =
                 format!("redis.call('GET','ttl') for n=0,{KEYS} do redis.call('GET','key'..n) end");
             let set = format!("SET ttl 1 EX {seconds}\r\n").into_bytes();
             let input = [set, encode(&[b"EVAL", script.as_bytes(), b"0"])].concat();
-            assert_eq!(waiting_during(input, 200, &["INCR other", "INCR ttl"]).0, [is_near, true]);
+            assert_eq!(waiting_during(input, 200, &["INCR other", "INCR ttl"]).0, [false, true]);
         });
     }
 }
