@@ -18,7 +18,7 @@ const MAX_WAIT: Duration = Duration::from_secs(90);
 /// How long the preparation runs between two pauses.
 const WORK_SLICE: Duration = Duration::from_millis(10);
 /// Copies that a report lists at most.
-const MAX_COPIES: usize = 100;
+pub(super) const MAX_COPIES: usize = 100;
 
 pub(super) const PAUSED: &str = "compaction is paused; run FERRICSTORE.MERGE RESUME";
 const FOR_LEADER: &str = "for the leader";
@@ -70,7 +70,12 @@ impl LocalErasure {
     /// Continues, and returns the node's report.
     pub(super) fn step(&mut self, server: &Server, erasure: &Erasure) -> Report {
         if let Some(report) = &mut self.finished {
-            report.copies.retain(|path| may_have_older_data(Path::new(path), erasure));
+            if report.copies.len() < MAX_COPIES {
+                report.copies.retain(|path| may_have_older_data(Path::new(path), erasure));
+            } else if let Ok(copies) = find_copies(server, erasure) {
+                // Those that did not fit take the places of deleted ones.
+                report.copies = copies;
+            }
             return report.clone();
         }
         let activity = match erasure.boundary {
@@ -90,7 +95,10 @@ impl LocalErasure {
                 (if is_long { State::Blocked } else { State::Waiting }, format!("waiting {what}"))
             }
             Activity::Failed(why) => (State::Blocked, why),
-            Activity::Done => return self.finished.insert(finish(server, erasure)).clone(),
+            Activity::Done => match find_copies(server, erasure) {
+                Ok(copies) => return self.finished.insert(finish(server, erasure, copies)).clone(),
+                Err(error) => (State::Blocked, format!("cannot list the data directory: {error}")),
+            },
         };
         Report {
             node: server.node_name().into(),
@@ -145,7 +153,7 @@ impl LocalErasure {
     }
 }
 
-fn finish(server: &Server, erasure: &Erasure) -> Report {
+fn finish(server: &Server, erasure: &Erasure, copies: Vec<String>) -> Report {
     let started = show(erasure.started_ms);
     let kinds = match erasure.has_kept_expired {
         true => "deleted or overwritten here",
@@ -155,28 +163,34 @@ fn finish(server: &Server, erasure: &Erasure) -> Report {
     log::info!("erased from this node's store {detail}");
     // The older snapshots cannot expire before there is a newer one.
     server.archiving().filter(|_| server.leads()).inspect(|it| it.archiver().snapshot(None));
-    let copies = possible_copies(server).into_iter().filter(|it| may_have_older_data(it, erasure));
     Report {
         node: server.node_name().into(),
         state: State::Erased,
         detail,
         finished_ms: server.engine().clock_ms(),
-        copies: copies.take(MAX_COPIES).map(|path| path.display().to_string()).collect(),
+        copies,
     }
+}
+
+fn find_copies(server: &Server, erasure: &Erasure) -> io::Result<Vec<String>> {
+    let copies = possible_copies(server)?.into_iter().filter(|it| may_have_older_data(it, erasure));
+    Ok(copies.take(MAX_COPIES).map(|path| path.display().to_string()).collect())
 }
 
 /// Redis's files, and every other directory in the data directory: stores that were kept aside,
 /// exports in progress, and whatever an operator has put there.
-fn possible_copies(server: &Server) -> Vec<PathBuf> {
+fn possible_copies(server: &Server) -> io::Result<Vec<PathBuf>> {
     let own = [server.engine().directory(), &server.search().directory().path];
-    let entries = Path::new(&server.config().options().data_dir).read_dir();
-    let paths = entries.into_iter().flatten().flatten().map(|entry| entry.path());
-    let mut paths: Vec<_> =
-        paths.filter(|it| it.is_dir() && !own.contains(&it.as_path())).collect();
+    let mut paths = match Path::new(&server.config().options().data_dir).read_dir() {
+        Ok(entries) => entries.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?,
+        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        Err(error) => return Err(error),
+    };
+    paths.retain(|it| it.is_dir() && !own.contains(&it.as_path()));
     paths.extend(server.config().redis_files().paths().cloned());
     paths.sort();
     paths.dedup();
-    paths
+    Ok(paths)
 }
 
 /// What cannot be examined counts, except `lost+found`, which only root can read on most volumes.

@@ -7,8 +7,9 @@ use ferric_engine::io::{Io, OpenMode};
 use ferric_runtime::sync::Mutex;
 use ferric_test_support::{TempDir, eventually};
 
-use super::local::may_have_older_data;
+use super::local::{MAX_COPIES, may_have_older_data};
 use super::{Eraser, Erasure};
+use crate::base::options::ServerOptions;
 use crate::testing::store::{Store, manual, open_with};
 use crate::testing::{Fixture, outlive_ttl};
 
@@ -291,6 +292,40 @@ fn a_copy_that_cannot_be_examined_is_not_taken_for_deleted() {
         std::os::unix::fs::symlink(&path, &path).expect("a link");
         assert_eq!(may_have_older_data(&path, &Erasure::default()), is_listed, "{name}");
     }
+}
+
+/// Its store is simulated, but it looks for copies in this real directory.
+fn open_beside(directory: &std::path::Path) -> Store {
+    let data_dir = directory.display().to_string();
+    let options = ServerOptions { data_dir, ..ServerOptions::default() };
+    Store(Fixture::over_with(SimIo::new(), options, manual))
+}
+
+#[test]
+fn an_erasure_is_blocked_while_the_data_directory_cannot_be_listed() {
+    let dir = TempDir::new();
+    let path = dir.path().join("data");
+    let mut store = open_beside(&path);
+    std::os::unix::fs::symlink(&path, &path).expect("a link");
+    store.write("FERRICSTORE.ERASE START");
+    run_until(&mut store, "state blocked detail cannot list the data directory", |_| {});
+    std::fs::remove_file(&path).expect("removed");
+    run_until(&mut store, "state erased", |_| {});
+}
+
+#[test]
+fn copies_that_did_not_fit_in_the_report_are_listed_once_others_are_deleted() {
+    let dir = TempDir::new();
+    let copy = |number: usize| dir.path().join(format!("copy{number:03}"));
+    for path in (0..=MAX_COPIES).map(copy) {
+        std::fs::create_dir(&path).expect("a directory");
+        std::fs::write(path.join("file"), "secret").expect("written");
+    }
+    let mut store = open_beside(dir.path());
+    store.write("FERRICSTORE.ERASE START");
+    run_until(&mut store, "copy000", |_| {});
+    std::fs::remove_dir_all(copy(0)).expect("removed");
+    run_until(&mut store, &format!("copy{MAX_COPIES}"), |_| {});
 }
 
 #[test]
