@@ -6,6 +6,7 @@
 //! and only if neither the [roster] nor an [inquiry] gives a reason for doubt.
 
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_engine::Access;
 
@@ -95,6 +96,7 @@ pub(crate) fn give(server: &Server, access: &mut Access<'_>) -> Outcome {
         Err(fault) => log::warn!("cannot store the consent to serve replicas: {}", explain(fault)),
         Ok(()) => {}
     }
+    server.node.replicas.is_roster_current.store(true, Relaxed);
     Ok(())
 }
 

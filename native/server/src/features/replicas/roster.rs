@@ -28,8 +28,14 @@ const STOP_FILE: &str = crate::state::sidecars::STOPPED;
 pub(super) fn enter(pipe: &Pipe) -> Result<Standing, End> {
     record(pipe, Standing::New)?;
     pipe.await_current()?;
-    let standing = pipe.server()?.with_access(|it| offsets::standing(it, &pipe.link.plan.address));
-    standing.map_err(|fault| End::Closed(explain(fault)))
+    let server = pipe.server()?;
+    let standing = server.with_access(|it| offsets::standing(it, &pipe.link.plan.address));
+    // Then `note_leading` could not write.
+    let is_outdated = server.leads() && !server.node.replicas.is_roster_current.load(Relaxed);
+    match standing.map_err(|fault| End::Closed(explain(fault)))? {
+        Standing::Served if is_outdated => Ok(Standing::MayBeAhead),
+        standing => Ok(standing),
+    }
 }
 
 /// Fails only if the link ends: a store that can no longer write must still fill a replica.

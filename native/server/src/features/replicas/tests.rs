@@ -474,3 +474,15 @@ fn after_a_clean_stop_only_the_original_files_serve_a_replica_that_has_restarted
     let copy = stop_and_start(store, SimIo::copy_of_files);
     assert!(Replica::ask(&copy, "?", 0).1.contains("may have newer data"));
 }
+
+#[test]
+fn a_crash_that_could_not_be_stored_still_protects_a_replica_that_has_restarted() {
+    let mut store = source();
+    Replica::synced(&store);
+    // The state of a start after a crash, whose write has failed.
+    let is_current = &store.server.node.replicas.is_roster_current;
+    is_current.store(false, std::sync::atomic::Ordering::Relaxed);
+    assert!(Replica::ask(&store, "?", 0).1.contains("may have newer data"));
+    store.write("CONFIG SET serve-replicas yes");
+    Replica::synced(&store);
+}
