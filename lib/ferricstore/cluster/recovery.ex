@@ -62,6 +62,7 @@ defmodule FerricStore.Cluster.Recovery do
     end
   end
 
+  # The thread that has just accepted the copy publishes that with its next status.
   defp await_acceptance do
     with %{copy: true} <- Cluster.status() do
       Process.sleep(@interval)

@@ -195,7 +195,8 @@ fn accept(ctx: &mut Context<'_, '_>, ticket: &str, predecessor: &str) -> Outcome
     Ok(())
 }
 
-/// Gives the predecessor the consumer that it will have as a standby.
+/// Gives the predecessor the consumer that it will have as a standby. That may exceed the limit on
+/// consumers, because the fenced source is waiting for this takeover.
 fn keep_log(ctx: &mut Context<'_, '_>, predecessor: &str, cursor: &str) -> Outcome {
     let consumer = Consumer {
         name: format!("{CONSUMER_PREFIX}{predecessor}").into(),
