@@ -5,7 +5,8 @@ import json
 import re
 import subprocess
 import sys
-from dataclasses import asdict
+from dataclasses import asdict, replace
+from itertools import islice
 from pathlib import Path
 
 from measure import NotComparable, Peer, cpu_per_request
@@ -43,6 +44,7 @@ def parse_options() -> argparse.Namespace:
         parser.add_argument(name, required=True)
     parser.add_argument("--workloads", type=Path, required=True)
     parser.add_argument("--only", default="")
+    parser.add_argument("--every", type=int, default=1)
     parser.add_argument("--worst-of", type=Path)
     parser.add_argument("--synced", action="store_true")
     parser.add_argument("--size", type=int, default=100_000)
@@ -52,8 +54,8 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--resume", action="store_true")
     parser.add_argument("--chart", type=Path)
     options = parser.parse_args()
-    if min(options.size, options.seconds, options.runs) < 1:
-        parser.error("--size, --seconds and --runs must be at least 1")
+    if min(options.every, options.size, options.seconds, options.runs) < 1:
+        parser.error("--every, --size, --seconds and --runs must be at least 1")
     if options.worst_of:
         if options.worst_of.resolve() == options.out.resolve():
             parser.error("the results would replace those of --worst-of; give another --out")
@@ -67,12 +69,18 @@ def main() -> None:
     # For example "Valkey server v=9.1.0 sha=…".
     words = subprocess.check_output([options.peer, "--version"], text=True).split()
     peer = f"{words[0]} {words[2].removeprefix('v=')}"
+    mode = "synced" if options.synced else "not synced"
+    setup = f"{peer}, {mode}, size {options.size}, {options.seconds} s"
     options.out.parent.mkdir(parents=True, exist_ok=True)
     with options.out.open("a" if options.resume else "w") as results:
-        done = {row.name for row in load(options.out)}
-        for workload in read_all(options.workloads, options.only, options.size, options.seconds):
+        earlier = load(options.out)
+        if other := next((row.setup for row in earlier if row.setup != setup), None):
+            raise SystemExit(f"{options.out} has results for {other}; give another --out")
+        done = {row.name for row in earlier}
+        workloads = read_all(options.workloads, options.only, options.size, options.seconds)
+        for workload in islice(workloads, 0, None, options.every):
             if workload.name not in done:
-                row = compare(workload, options)
+                row = replace(compare(workload, options), setup=setup)
                 print(json.dumps(asdict(row)), file=results, flush=True)
                 print(f"{row.name}: {row.failure or round(row.ratio(), 2)}", file=sys.stderr)
     rows = load(options.out)

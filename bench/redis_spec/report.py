@@ -24,6 +24,8 @@ class Row:
     ours: list[float] = field(default_factory=list)
     peer: list[float] = field(default_factory=list)
     failure: str = ""
+    # The peer and the options, so that a resumed run does not mix results.
+    setup: str = ""
 
     def ratio(self) -> float:
         return median(peer / ours for ours, peer in zip(self.ours, self.peer))
