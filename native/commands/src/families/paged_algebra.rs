@@ -46,6 +46,13 @@ pub(crate) enum Operation {
     Difference,
 }
 
+impl Operation {
+    /// Whether the result is empty because the first input is subtracted from itself.
+    pub(crate) fn cancels(self, keys: &[Key<'_>]) -> bool {
+        self == Operation::Difference && keys[1..].iter().any(|key| key.bytes == keys[0].bytes)
+    }
+}
+
 /// How scores are combined.
 pub(crate) trait Scoring {
     /// The contribution of a member with `score` in this input. It may be NaN.

@@ -121,6 +121,17 @@ fn large_sets_are_combined_in_batches() {
 }
 
 #[test]
+fn a_set_without_itself_is_empty_unless_another_key_has_the_wrong_type() {
+    let mut fixture = Fixture::asynchronous();
+    fixture.run("SADD set a b");
+    fixture.run("SET text x");
+    assert_eq!(fixture.run("SDIFF set nosuch set"), "*0\r\n");
+    assert!(fixture.run("SDIFF set set text").starts_with("-WRONGTYPE"));
+    assert_eq!(fixture.run("SDIFFSTORE text set set"), ":0\r\n");
+    assert_eq!(fixture.run("EXISTS text set"), ":1\r\n");
+}
+
+#[test]
 fn a_scan_sees_all_members_that_stay() {
     let mut fixture = Fixture::asynchronous();
     fill(&mut fixture, "s", (0..2000).map(|n| format!("m{n}")));

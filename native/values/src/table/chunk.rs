@@ -33,6 +33,9 @@ const FIXED_BYTES: usize = size_of::<Chunk>() + 16;
 /// The largest buffer whose offsets take 2 bytes.
 const MAX_NARROW: usize = 1 << 16;
 
+/// Tags that are counted together. The compiler vectorises blocks of this size best.
+const TAG_BLOCK: usize = 64;
+
 /// An entry's weight, by which chunk sizes are balanced: approximately its size in bytes.
 #[inline]
 pub(super) fn weight(key: &[u8], payload: &[u8]) -> usize {
@@ -64,28 +67,29 @@ fn unshared(buffer: &mut Buffer) -> &mut [u8] {
 }
 
 /// The index of the key that has this rank in an order that depends only on which keys there are.
-pub(crate) fn nth_by_hash<'k>(
-    tags: &[u8],
-    mut rank: usize,
-    key: impl Fn(usize) -> &'k [u8],
-) -> usize {
-    let mut counts = [0u32; 256];
-    for &tag in tags {
-        counts[usize::from(tag)] += 1;
-    }
-    let mut tag = 0;
-    for group in counts.as_chunks::<16>().0 {
-        let Some(rest) = rank.checked_sub(group.iter().sum::<u32>() as usize) else { break };
-        rank = rest;
-        tag += 16;
-    }
-    while let Some(rest) = rank.checked_sub(counts[usize::from(tag)] as usize) {
-        rank = rest;
-        tag += 1;
-    }
+pub(crate) fn nth_by_hash<'k>(tags: &[u8], rank: usize, key: impl Fn(usize) -> &'k [u8]) -> usize {
+    let (tag, lower) = nth_tag(tags, rank);
     let mut same: SmallVec<[usize; 8]> = memchr::memchr_iter(tag, tags).collect();
     same.sort_unstable_by_key(|&at| (Hash::of(key(at)), key(at)));
-    same[rank]
+    same[rank - lower]
+}
+
+/// The tag of this rank, and the number of lower tags. It is the highest that has at most `rank`
+/// lower ones, so counting finds it bit by bit.
+fn nth_tag(tags: &[u8], rank: usize) -> (u8, usize) {
+    let (blocks, rest) = tags.as_chunks::<TAG_BLOCK>();
+    let mut last = [u8::MAX; TAG_BLOCK];
+    last[..rest.len()].copy_from_slice(rest);
+    let mut found = (0, 0);
+    for bit in (0..u8::BITS).rev() {
+        let bound = found.0 | 1 << bit;
+        let mut lower = 0;
+        for block in blocks.iter().chain([&last]) {
+            lower += usize::from(block.iter().map(|&tag| u8::from(tag < bound)).sum::<u8>());
+        }
+        found = std::hint::select_unpredictable(lower <= rank, (bound, lower), found);
+    }
+    found
 }
 
 /// A chunk. Its buffer is shared with clones, copy on write.

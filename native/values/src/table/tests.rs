@@ -197,6 +197,18 @@ fn every_entry_is_drawn_about_equally_often() {
 }
 
 #[test]
+fn the_ranks_by_hash_are_those_of_the_sorted_entries() {
+    for len in [1, 63, 64, 65, 700] {
+        let keys: Vec<_> = (0..len).map(key).collect();
+        let tags: Vec<u8> = keys.iter().map(|key| Table::tag(key)).collect();
+        let mut sorted: Vec<usize> = (0..keys.len()).collect();
+        sorted.sort_by_key(|&at| Table::order(&keys[at]));
+        let ranked = (0..keys.len()).map(|rank| nth_by_hash(&tags, rank, |at| &keys[at]));
+        assert_eq!(ranked.collect::<Vec<_>>(), sorted);
+    }
+}
+
+#[test]
 fn which_entry_is_drawn_does_not_depend_on_history() {
     let straight = filled(0..2000);
     let mut winding = filled(1000..4000);

@@ -87,6 +87,10 @@ fn reply(ctx: &mut Context<'_, '_>, operation: Operation, argv: Args<'_>) -> Out
     let keys: Vec<Key<'_>> = argv.iter().map(|arg| ctx.key(arg)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
     let lens = look_up(&mut locked, &lookup, &keys)?;
+    if operation.cancels(&keys) {
+        ctx.reply.set(0);
+        return Ok(());
+    }
     if let Some(inputs) = Inputs::of(&mut locked, &lookup, &keys)? {
         let mut output = Output::in_memory(&locked);
         inputs.combine(&mut locked, (operation, &Unscored), &mut output, Keep::Pages)?;
@@ -120,6 +124,10 @@ fn store(ctx: &mut Context<'_, '_>, operation: Operation, args: Args<'_>) -> Out
     let mut locked = ctx.access.acquire_all(&keys)?;
     let (target, keys, event) = (keys[0], &keys[1..], (Class::Set, ctx.name));
     let lens = look_up(&mut locked, &lookup, keys)?;
+    if operation.cancels(keys) {
+        ctx.reply.integer(0);
+        return clear(&mut locked, ctx.events, target);
+    }
     let result =
         if let Some(inputs) = Inputs::for_result(&mut locked, &lookup, (keys, &lens), operation)? {
             let max_compact = thresholds.set_max_intset.size();

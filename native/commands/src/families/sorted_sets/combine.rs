@@ -185,6 +185,14 @@ fn combine(
         return Ok(());
     }
     let events = (ctx.events, ctx.name);
+    if operation.cancels(&keys) {
+        let Some(target) = target else {
+            ctx.reply.array(0);
+            return Ok(());
+        };
+        ctx.reply.integer(0);
+        return replace(&mut locked, events, target, &[], limits);
+    }
     if let Some(inputs) = Inputs::for_result(&mut locked, &lookup, (&keys, &lens), operation)? {
         if let Some(target) = target {
             let mut output = output_for(&locked, &target, limits)?;
