@@ -88,6 +88,11 @@ impl Uses {
         by_key.watches.push(Arc::downgrade(&watch.0));
     }
 
+    /// Whether a transaction that waits for the disk lets others use this shard.
+    pub(crate) fn is_watched(&self) -> bool {
+        self.by_key.as_ref().is_some_and(|by_key| !by_key.has_ended())
+    }
+
     /// Merges the times by key into their classes, if they are too many or no longer watched.
     fn return_to_classes(&mut self, latest_ms: u64) {
         let Some(by_key) = self.by_key.take_if(|by_key| by_key.has_ended()) else { return };

@@ -326,6 +326,7 @@ impl<'e> Access<'e> {
                 shards.push((number, shard));
                 continue;
             }
+            let is_cold = shard.uses.is_watched();
             // Its owner waits for threads that need these locks, and the epoch to advance.
             drop(shard);
             shards.clear();
@@ -333,6 +334,11 @@ impl<'e> Access<'e> {
             let reservation = &core.keyspace.views()[usize::from(number)].reservation;
             waits += 1;
             let is_long = reservation.is_long(scope);
+            if is_long && is_cold && deadline.is_some() && self.order.avoids_cold_waits {
+                self.order.has_met_reservation = true;
+                self.order.has_avoided_cold_wait = true;
+                return Err(Contended);
+            }
             if is_long {
                 // Others would otherwise wait for that too.
                 queued = None;

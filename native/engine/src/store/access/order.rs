@@ -69,6 +69,9 @@ pub(super) struct Order<'e> {
     refusal: Option<Refusal>,
     /// See [`Access::take_reservation_timeout`].
     pub(super) has_met_reservation: bool,
+    /// See [`Access::set_avoids_cold_waits`].
+    pub(super) avoids_cold_waits: bool,
+    pub(super) has_avoided_cold_wait: bool,
     /// A write has to pass the gate, to be hidden, or to be refused.
     guards_writes: bool,
     is_read_only: bool,
@@ -91,6 +94,8 @@ impl Default for Order<'_> {
             has_read_expiry_clock: Cell::new(false),
             refusal: None,
             has_met_reservation: false,
+            avoids_cold_waits: false,
+            has_avoided_cold_wait: false,
             guards_writes: false,
             is_read_only: false,
             hides_writes: false,
@@ -198,6 +203,18 @@ impl<'e> Access<'e> {
     /// Whether a wait for a reservation, rather than for a lock, has timed out since the last call.
     pub fn take_reservation_timeout(&mut self) -> bool {
         std::mem::take(&mut self.order.has_met_reservation)
+    }
+
+    /// Sets whether a lock times out at once if a transaction that waits for the disk has reserved
+    /// the key. That can last for seconds, in which the thread could serve other clients.
+    #[inline]
+    pub fn set_avoids_cold_waits(&mut self, avoids: bool) {
+        self.order.avoids_cold_waits = avoids;
+    }
+
+    /// Whether that has happened since the last call.
+    pub fn take_avoided_cold_wait(&mut self) -> bool {
+        std::mem::take(&mut self.order.has_avoided_cold_wait)
     }
 
     /// Whether the restart has the command's locks.

@@ -82,7 +82,8 @@ pub(super) struct Transaction<'e> {
     has_met_reserved_key: bool,
     /// Others have been able to use keys that it had yet to use.
     pub(super) has_shared_shards: bool,
-    /// The clock may have advanced before it got its shards, in exchange for keys or after a wait.
+    /// The clock may have advanced before it got its shards, in exchange for keys or after sharing
+    /// them.
     pub(super) has_locked_late: bool,
     /// A command with a later time may have used one of its keys before it did.
     follows_later_command: bool,
@@ -189,6 +190,7 @@ impl<'e> Transaction<'e> {
         let used = self.used.clone()?;
         self.reserved.clear();
         self.has_shared_shards = true;
+        self.has_locked_late = true;
         Some(used)
     }
 
@@ -420,9 +422,7 @@ impl<'e> Access<'e> {
     pub(super) fn lend_for_wait(&mut self) -> Option<LockedShards<'e>> {
         let transaction =
             self.transaction.as_mut().filter(|it| it.watch.is_some() && it.held.is_none())?;
-        transaction.used.as_ref()?;
-        transaction.has_locked_late = true;
-        Some(std::mem::take(&mut transaction.shards))
+        transaction.used.is_some().then(|| std::mem::take(&mut transaction.shards))
     }
 
     /// Whether the open transaction could have another result at the latest command's time.
@@ -431,11 +431,23 @@ impl<'e> Access<'e> {
         self.uses_clock.get() || self.first_expiry_ms <= latest_ms + NEAR_EXPIRY_MS
     }
 
+    /// Whether a listing may have shown a key as expired that the open transaction has found live.
+    /// A listing locks no key, so it does not count as a use.
+    #[cold]
+    fn may_revive_expired_key(&self, shards: &LockedShards<'_>) -> bool {
+        // A time in the future is from before the clock was set back.
+        let times_ms = self.first_expiry_ms.max(self.now_ms)..=self.core.time.now_ms();
+        shards.iter().any(|(_, shard)| times_ms.contains(&shard.view.reservation.last_expiry_ms()))
+    }
+
     /// Fails if the open transaction depends on its time, and follows a command with a later one.
     #[inline]
     fn check_time(&mut self) -> Result<(), Contended> {
-        if self.transaction.as_ref().is_some_and(|it| it.follows_later_command)
-            && self.depends_on_time()
+        let is_overtaken = |it: &Transaction<'_>| {
+            it.follows_later_command && self.depends_on_time()
+                || it.has_locked_late && self.may_revive_expired_key(&it.shards)
+        };
+        if self.transaction.as_deref().is_some_and(is_overtaken)
             && !is_broken("a script keeps its time after a later command")
             && let Some(transaction) = &mut self.transaction
         {

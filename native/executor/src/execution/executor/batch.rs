@@ -190,6 +190,7 @@ impl<'c> Batch<'c> {
         access.set_blocking(self.long);
         access.set_caller_syncs(self.session.own_thread && !server.config().is_async());
         access.set_lock_timeout(lock_timeout);
+        access.set_avoids_cold_waits(true);
         if self.leads && server.field_expiry().remove_due(access, server.shards(), &self.events) {
             // This time belongs to no command.
             self.meter.restart();

@@ -9,7 +9,7 @@ use super::batch::Batch;
 use super::limits::MAX_QUICK_ARGS;
 use super::repeat::Run;
 use super::{Ran, reads};
-use crate::base::control::Control;
+use crate::base::control::{Control, POLL_AGAIN};
 use crate::base::errors::OwnError;
 use crate::base::progress::Next;
 use crate::execution::async_databases::stays_async;
@@ -97,7 +97,10 @@ impl<'c> Batch<'c> {
             (outcome, control) = self.restart((entry, args), false, mark);
         }
         if self.long && outcome == Err(Fault::Rerun(Rerun::Long)) {
+            // Each retry would repeat the work that precedes its lock.
+            self.access.set_avoids_cold_waits(false);
             (outcome, control) = self.invoke_long(entry, args, mark);
+            self.access.set_avoids_cold_waits(true);
         }
         if self.long {
             outcome = self.admit_reply(entry, outcome);
@@ -293,8 +296,12 @@ impl<'c> Batch<'c> {
 
     /// Chooses the next step after a lock timeout. A call that has made progress yields, which lets
     /// a preempted lock holder run. A call without progress moves to a dirty scheduler, where
-    /// waiting is harmless.
-    pub(super) fn after_contention(&self, mark: usize) -> Next {
+    /// waiting is harmless. Those that wait for a cold transaction would occupy all such threads,
+    /// so they poll instead.
+    pub(super) fn after_contention(&mut self, mark: usize) -> Next {
+        if self.access.take_avoided_cold_wait() {
+            return Next::Control(POLL_AGAIN);
+        }
         if mark > self.start { Next::Again } else { Next::Long }
     }
 }

@@ -12,6 +12,7 @@ use ferric_runtime::{sim, thread};
 use super::reserved::waits;
 use super::store::{LITTLE_MEMORY, Store};
 use crate::base::clock::wall_clock_us;
+use crate::base::control::POLL_AGAIN;
 use crate::base::progress::Next;
 use crate::node::server::Server;
 use crate::testing::{encode, local_peer};
@@ -23,6 +24,23 @@ fn waiting_during(input: Vec<u8>, reads_before: u64, writes: &[&str]) -> (Vec<bo
     let write = |server: &Arc<Server>| writes.iter().map(|write| waits(server, write)).collect();
     let (waiting, reply, _) = between_reads(input, reads_before, write);
     (waiting, reply)
+}
+
+/// Runs `input` as a worker does, and returns the replies.
+fn complete(server: &Server, mut input: Vec<u8>) -> Vec<u8> {
+    let mut session = server.connect(local_peer(2)).expect("accepted");
+    let mut out = Vec::new();
+    loop {
+        let progress = server.execute(&mut session, &std::mem::take(&mut input), &mut out, true);
+        match progress.next {
+            Next::Read => return out,
+            Next::Cold => crate::testing::store::wait(|wake| {
+                server.engine().fetch(progress.missing, wake);
+                true
+            }),
+            _ => thread::yield_now(),
+        }
+    }
 }
 
 /// Calls `act` while `input` is between two reads. Also returns its reply and its number of reads.
@@ -41,23 +59,7 @@ fn between_reads<T>(
     let at_start = store.stats().fetch_reads;
     let shared = Arc::new(store.fixture.server);
     let server = Arc::clone(&shared);
-    let client = thread::spawn(move || {
-        let mut session = server.connect(local_peer(2)).expect("accepted");
-        let mut input = input;
-        let mut out = Vec::new();
-        loop {
-            let progress =
-                server.execute(&mut session, &std::mem::take(&mut input), &mut out, true);
-            match progress.next {
-                Next::Read => return out,
-                Next::Cold => crate::testing::store::wait(|wake| {
-                    server.engine().fetch(progress.missing, wake);
-                    true
-                }),
-                _ => {}
-            }
-        }
-    });
+    let client = thread::spawn(move || complete(&server, input));
     let server = &*shared;
     while server.engine().stats().fetch_reads < at_start + reads_before {
         assert!(!client.is_finished(), "it has read too little");
@@ -131,6 +133,41 @@ fn a_cold_script_that_depends_on_the_time_runs_again_after_a_later_write_of_one_
             assert!(started_ms > before_ms, "{read}: {started_ms} is not after {before_ms}");
         });
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_cold_script_does_not_revive_a_key_that_a_listing_has_shown_as_expired() {
+    sim::run(1, || {
+        let script = format!(
+            "for n=0,{KEYS} do redis.call('GET','key'..n) end return redis.call('PERSIST','ttl')"
+        );
+        let eval = encode(&[b"EVAL", script.as_bytes(), b"0"]);
+        let input = [b"SET ttl 1 PX 500\r\n".to_vec(), eval].concat();
+        let (listed, reply, _) = between_reads(input, 200, |server| {
+            sim::skip(Duration::from_secs(1));
+            let server = Arc::clone(server);
+            thread::spawn(move || complete(&server, b"KEYS ttl\r\n".to_vec()))
+        });
+        assert_eq!(listed.join().expect("it ends"), b"*0\r\n");
+        assert_eq!(reply, b"+OK\r\n:0\r\n");
+        assert!(sim::probe::take_marks().contains_key("a transaction restarted for its time"));
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_command_that_waits_for_a_cold_script_occupies_no_worker() {
+    sim::run(1, || {
+        between_reads(script_with_expiry_at(KEYS + 1), 200, |server| {
+            for is_worker in [false, true] {
+                let mut session = server.connect(local_peer(3)).expect("accepted");
+                let input = b"DEL key0\r\n";
+                let progress = server.execute(&mut session, input, &mut Vec::new(), is_worker);
+                assert_eq!(progress.next, Next::Control(POLL_AGAIN));
+            }
+        });
+    });
 }
 
 #[test]
