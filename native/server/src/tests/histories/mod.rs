@@ -26,7 +26,7 @@ use crate::testing::Fixture;
 use crate::testing::store::{Store, manual};
 use client::{Client, History};
 use model::Rules;
-use plan::{Kind, Planner, STRINGS, Subject};
+use plan::{COLD_KEYS, Kind, Planner, STRINGS, Subject};
 
 /// Each undoes one of the mechanisms. With only the commands of its subject, that shows sooner.
 const FAULTS: [(&str, Subject); 16] = [
@@ -60,12 +60,13 @@ const SITUATIONS: [&str; 9] = [
     "a key was handed to its waiter",
 ];
 
-fn open(rng: &mut Rng) -> Store {
+fn open(rng: &mut Rng, subject: Option<Subject>) -> Store {
     let mut options = ServerOptions::default();
     if rng.bool() {
         options.durability = Durability::Async { interval: Duration::from_millis(2) };
     }
-    let is_cold = rng.u8(..8) == 0;
+    let reads_disk = subject == Some(Subject::ColdReads);
+    let is_cold = rng.u8(..8) == 0 || reads_disk;
     let mut store = Store(Fixture::over_with(SimIo::new(), options, |options| {
         manual(options);
         options.shards = [2, 3, 5, 16][rng.usize(..4)];
@@ -74,10 +75,16 @@ fn open(rng: &mut Rng) -> Store {
         }
     }));
     store.write("MSET k0 0 k1 0 k2 0 k3 0; HSET h4 f 0 g 0; HSET h5 f 0 g 0");
+    if reads_disk {
+        (0..COLD_KEYS).for_each(|n| store.write(&format!("SET cold{n} {:02000}", 0)));
+    }
     if is_cold {
         store.fill(8);
         store.compact();
         store.server.engine().sweep_now();
+    }
+    if reads_disk {
+        store.disk.on_call(Box::new(|_, _| thread::sleep(Duration::from_millis(1))));
     }
     store
 }
@@ -101,6 +108,9 @@ fn run_clients(store: &Store, rng: &mut Rng, subject: Option<Subject>) -> Vec<Hi
         1 => kinds.push(Kind::Impatient),
         _ => {}
     }
+    if subject == Some(Subject::ColdReads) {
+        kinds = vec![Kind::ColdReader, Kind::Lister, Kind::Application];
+    }
     let moments = AtomicU64::new(0);
     let has_ended = AtomicBool::new(rng.bool());
     let mut planner = Planner::new(rng.fork(), subject);
@@ -122,19 +132,23 @@ fn run_clients(store: &Store, rng: &mut Rng, subject: Option<Subject>) -> Vec<Hi
 }
 
 /// Returns the situations that have arisen, or describes a history that the model rejects.
-fn simulate(seed: u64, fault: Option<(&'static str, Subject)>) -> Result<Marks, String> {
+fn simulate(
+    seed: u64,
+    subject: Option<Subject>,
+    fault: Option<&'static str>,
+) -> Result<Marks, String> {
     sim::run(seed, || {
         let mut rng = Rng::with_seed(seed);
-        let mut store = open(&mut rng);
+        let mut store = open(&mut rng, subject);
         let has_events = rng.bool();
         if has_events {
             store.write("CONFIG SET notify-keyspace-events E$x");
         }
         let other_keys = store.say("DBSIZE").parse::<usize>().expect("a count") - STRINGS;
-        fault.into_iter().for_each(|(fault, _)| probe::set_broken(fault, true));
+        fault.into_iter().for_each(|fault| probe::set_broken(fault, true));
         // Not a fault of the order: a key on disk has this effect, but is rarely one of the lists.
         probe::set_broken("a writer cannot read its waiter's key", seed.is_multiple_of(3));
-        let histories = run_clients(&store, &mut rng, fault.map(|(_, subject)| subject));
+        let histories = run_clients(&store, &mut rng, subject);
         let checked = model::check(&Rules { histories: &histories, has_events, other_keys });
         checked
             .map_err(|state| format!("seed {seed}\n{}stuck at {state:?}", describe(&histories)))?;
@@ -153,22 +167,30 @@ fn describe(histories: &[History]) -> String {
     text
 }
 
-fn run_seeds(count: u64) -> BTreeSet<&'static str> {
-    let run = |seed| simulate(seed, None).unwrap_or_else(|history| panic!("{history}"));
+fn run_seeds(count: u64, subject: Option<Subject>) -> BTreeSet<&'static str> {
+    let run = |seed| simulate(seed, subject, None).unwrap_or_else(|history| panic!("{history}"));
     (first_seed()..).take(count as usize).flat_map(|seed| run(seed).into_keys()).collect()
 }
 
 #[test]
 fn a_few_histories_have_a_serial_order() {
-    assert!(run_seeds(5).contains(SITUATIONS[0]));
+    assert!(run_seeds(5, None).contains(SITUATIONS[0]));
 }
 
 #[test]
 #[ignore = "slow"]
 fn many_histories_have_a_serial_order_and_reach_every_situation() {
-    let reached = run_seeds(from_env("FERRIC_TEST_HISTORIES").unwrap_or(300));
+    let reached = run_seeds(from_env("FERRIC_TEST_HISTORIES").unwrap_or(300), None);
     let missed: Vec<_> = SITUATIONS.iter().filter(|it| !reached.contains(*it)).collect();
     assert!(missed.is_empty(), "{missed:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn histories_with_transactions_that_wait_for_the_disk_have_a_serial_order() {
+    let count = from_env("FERRIC_TEST_HISTORIES").unwrap_or(300_u64).div_ceil(15);
+    let reached = run_seeds(count, Some(Subject::ColdReads));
+    assert!(reached.contains("a transaction restarted for its time"));
 }
 
 #[test]
@@ -176,7 +198,7 @@ fn many_histories_have_a_serial_order_and_reach_every_situation() {
 fn the_model_rejects_a_history_when_any_mechanism_is_undone() {
     let only = from_env::<String>("FERRIC_TEST_FAULT").unwrap_or_default();
     for (fault, subject) in FAULTS.into_iter().filter(|(fault, _)| fault.contains(&only)) {
-        let seed = (1..=5000).find(|seed| simulate(*seed, Some((fault, subject))).is_err());
+        let seed = (1..=5000).find(|seed| simulate(*seed, Some(subject), Some(fault)).is_err());
         println!("{fault}: seed {}", seed.expect(fault));
     }
 }

@@ -256,6 +256,7 @@ impl<'r> Attempt<'r> {
             }
             Step::Persist(at) => match self.state.items[at].value {
                 Some((value, end_ms)) if reply == "1" && end_ms != NEVER => {
+                    self.see(at, true)?;
                     self.write(at, Some((value, NEVER)))?;
                 }
                 value => {
@@ -297,6 +298,7 @@ impl<'r> Attempt<'r> {
             Step::Subscribe(is_on) => self.state.connections[client].is_subscribed = is_on,
             Step::Pause(is_on) => self.state.is_paused = is_on,
             Step::Kill => self.state.is_victim_killed = true,
+            Step::ReadDisk => ensure(reply == "0")?,
             Step::Time | Step::Await(_) | Step::AwaitMove(_) => {}
         }
         Some(())

@@ -6,6 +6,8 @@ use fastrand::Rng;
 pub(super) const STRINGS: usize = 4;
 pub(super) const ITEMS: usize = STRINGS + 2;
 pub(super) const LISTS: usize = 2;
+/// More keys than a script holds one by one, so that it has shards to share during its last reads.
+pub(super) const COLD_KEYS: usize = ferric_engine::MAX_HELD_KEYS + 32;
 
 /// Runs the commands in its arguments, and returns their replies.
 const SCRIPT: &str = "local replies = {} for n, line in ipairs(ARGV) do local args = {} \
@@ -27,6 +29,8 @@ pub(super) enum Step {
     Keys,
     Count,
     Time,
+    /// Reads the [`COLD_KEYS`], which nobody changes.
+    ReadDisk,
     Push(usize, u32),
     Pop(usize),
     Len(usize),
@@ -69,6 +73,9 @@ impl Step {
             Step::Keys => "KEYS k*".into(),
             Step::Count => "DBSIZE".into(),
             Step::Time => "TIME".into(),
+            Step::ReadDisk => {
+                return (0..COLD_KEYS).map(|n| format!("GETRANGE cold{n} 0 0")).collect();
+            }
             Step::Push(list, value) => format!("RPUSH l{list} {value}"),
             Step::Pop(list) => format!("LPOP l{list}"),
             Step::Len(list) => format!("LLEN l{list}"),
@@ -165,6 +172,10 @@ pub(super) enum Kind {
     Victim,
     /// It closes its connection whenever a write has to wait.
     Impatient,
+    /// It lets a key expire while its script reads from disk, and then uses that key.
+    ColdReader,
+    /// It keeps listing the keys for as long as that takes.
+    Lister,
 }
 
 /// Commands that concern each other.
@@ -177,6 +188,8 @@ pub(super) enum Subject {
     Names,
     Messages,
     Queues,
+    /// Commands beside a script that waits for the disk. It is too slow to be drawn.
+    ColdReads,
 }
 
 const SUBJECTS: [Subject; 7] = [
@@ -212,6 +225,8 @@ impl Planner {
         match kind {
             Kind::Application => requests.resize_with(12, || self.request()),
             Kind::Victim | Kind::Impatient => requests.resize_with(8, || self.blind_write()),
+            Kind::ColdReader => (0..2).for_each(|_| requests.extend(self.slow_use())),
+            Kind::Lister => requests.resize(200, Request::plain(Step::Keys)),
             Kind::Receiver => {
                 requests.push(Request::plain(Step::Subscribe(true)));
                 requests.resize_with(16, || Request::plain(self.observation()));
@@ -246,6 +261,17 @@ impl Planner {
     fn blind_write(&mut self) -> Request {
         let form = if self.rng.bool() { Form::Plain } else { Form::Script { declares_keys: true } };
         Request { form, steps: vec![Step::Set(self.item() % STRINGS, self.value())] }
+    }
+
+    fn slow_use(&mut self) -> [Request; 2] {
+        let at = self.item() % STRINGS;
+        let lease = Step::Lease(at, self.value(), self.rng.u64(20..150));
+        let last = if self.rng.u8(..4) == 0 { Step::Ttl(at) } else { Step::Persist(at) };
+        let form = Form::Script { declares_keys: false };
+        [
+            Request { form: Form::Transaction, steps: vec![lease] },
+            Request { form, steps: vec![Step::ReadDisk, last] },
+        ]
     }
 
     fn observation(&mut self) -> Step {
@@ -302,6 +328,7 @@ impl Planner {
             }
             Subject::Times => vec![Step::Lease(item, value, 1000), Step::Ttl(item), set],
             Subject::Expiry => [expiring(a), [Step::Keys, Step::Keys, Step::Ttl(a)]].concat(),
+            Subject::ColdReads => vec![Step::Get(a), Step::Ttl(a), set],
             Subject::FieldExpiry => {
                 [expiring(field), [Step::Get(field), Step::Get(field), Step::Ttl(field)]].concat()
             }
