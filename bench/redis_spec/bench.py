@@ -52,10 +52,13 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--runs", type=int, default=1)
     parser.add_argument("--out", type=Path, default="bench/results/redis-spec.jsonl")
     parser.add_argument("--resume", action="store_true")
+    parser.add_argument("--list", type=int, default=LISTED_ROWS)
     parser.add_argument("--chart", type=Path)
     options = parser.parse_args()
     if min(options.every, options.size, options.seconds, options.runs) < 1:
         parser.error("--every, --size, --seconds and --runs must be at least 1")
+    if options.list < 0:
+        parser.error("--list must not be negative")
     if options.worst_of:
         if options.worst_of.resolve() == options.out.resolve():
             parser.error("the results would replace those of --worst-of; give another --out")
@@ -86,7 +89,7 @@ def main() -> None:
     rows = load(options.out)
     if not ranked(rows):
         raise SystemExit("no workload was compared; check --only, and the messages above")
-    print(tables(rows, peer))
+    print(tables(rows, peer, options.list))
     if options.chart:
         options.chart.write_text(chart(rows, peer))
 

@@ -36,19 +36,29 @@ def ranked(rows: list[Row]) -> list[Row]:
     return sorted((row for row in rows if not row.failure), key=Row.ratio)
 
 
-def tables(rows: list[Row], peer: str) -> str:
+def tables(rows: list[Row], peer: str, listed: int) -> str:
+    """The summary, and the `listed` worst rows."""
     compared = ranked(rows)
     ratios = [row.ratio() for row in compared]
-    lines = [
-        f"| peer | workloads | geometric mean | at least 1 | below {LOW_RATIO} | not compared |",
-        "|---|--:|--:|--:|--:|--:|",
-    ]
-    counts = f"{sum(it >= 1 for it in ratios)} | {sum(it < LOW_RATIO for it in ratios)}"
     mean = geometric_mean(ratios)
-    lines.append(f"| {peer} | {len(ratios)} | {mean:.2f} | {counts} | {len(rows) - len(ratios)} |")
+    summary = {
+        "peer": peer,
+        "workloads": len(ratios),
+        "mean ratio": f"{mean:.2f}",
+        "middle half": f"{ratios[len(ratios) // 4]:.2f}–{ratios[len(ratios) * 3 // 4]:.2f}",
+        "at least 1": sum(it >= 1 for it in ratios),
+        f"below {LOW_RATIO}": sum(it < LOW_RATIO for it in ratios),
+        "not compared": len(rows) - len(ratios),
+        "FerricStore's share of the peer's CPU": f"{1 / mean:.2f}",
+    }
+    lines = [
+        f"| {' | '.join(summary)} |",
+        "|---|" + "--:|" * (len(summary) - 1),
+        f"| {' | '.join(map(str, summary.values()))} |",
+    ]
     lines += ["", "## The worst workloads", ""]
-    lines += ["| workload | CPU, µs | peer | peer's over ours | runs |", "|---|--:|--:|--:|--:|"]
-    for row in compared[:LISTED_ROWS]:
+    lines += ["| workload | CPU, µs | peer | ratio | runs |", "|---|--:|--:|--:|--:|"]
+    for row in compared[:listed]:
         times = f"{median(row.ours):.1f} | {median(row.peer):.1f}"
         lines.append(f"| {row.name} | {times} | {row.ratio():.2f} | {len(row.ours)} |")
     return "\n".join(lines)
