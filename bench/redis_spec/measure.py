@@ -6,7 +6,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from support import HOST, TIMEOUT_S, Process, Refused, cpu_seconds
+from support import HOST, TIMEOUT_S, Client, Process, cpu_seconds, encode
 from workloads import Workload
 
 # With more error replies per request, a run does not measure what its name says.
@@ -49,6 +49,19 @@ def send(memtier: str, server: Process, arguments: list[str]) -> int:
     return int(total[1])
 
 
+def error_replies(client: Client) -> int:
+    return int(client.info()["total_error_replies"])
+
+
+def set_up(client: Client, commands: list[list[str]]) -> None:
+    """Runs the commands without their replies, some of which would take minutes to parse."""
+    errors_before = error_replies(client)
+    client.socket.sendall(b"".join(map(encode, [["CLIENT", "REPLY", "OFF"], *commands])))
+    client("CLIENT", "REPLY", "ON")
+    if error_replies(client) > errors_before:
+        raise NotComparable(f"its setup was refused: {client.info('errorstats')}")
+
+
 def settled_cpu_seconds(pid: int) -> float:
     """Lets background work finish, so that it counts for the requests that have caused it."""
     seconds: float = cpu_seconds(pid)
@@ -68,17 +81,15 @@ def cpu_per_request(memtier: str, server: Process, workload: Workload) -> float:
         client = server.launch().connect()
         if workload.preload:
             send(memtier, server, workload.preload)
-        client.pipeline(workload.setup)
-        before = client.info()
-        pid = int(before["process_id"])
+        set_up(client, workload.setup)
+        errors_before = error_replies(client)
+        pid = int(client.info()["process_id"])
         began = settled_cpu_seconds(pid)
         requests = send(memtier, server, workload.load)
         seconds = settled_cpu_seconds(pid) - began
-        errors = int(client.info()["total_error_replies"]) - int(before["total_error_replies"])
+        errors = error_replies(client) - errors_before
     except subprocess.TimeoutExpired as error:
         raise NotComparable("memtier_benchmark has timed out") from error
-    except Refused as error:
-        raise NotComparable(f"its setup was refused: {error}") from error
     finally:
         server.kill()
         shutil.rmtree(server.directory)

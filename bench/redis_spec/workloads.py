@@ -87,7 +87,7 @@ def read_all(folder: Path, pattern: str, size: int, seconds: int) -> Iterator[Wo
         name = path.stem.removeprefix(PREFIX)
         if not re.search(pattern, name) or re.search("|".join(LEFT_OUT), name):
             continue
-        document = yaml.safe_load(path.read_bytes())
+        document = yaml.load(path.read_bytes(), yaml.CSafeLoader)
         database = document["dbconfig"]
         # These need a download, or several clients at once.
         if "dataset" in database or "clientconfig" not in document:
