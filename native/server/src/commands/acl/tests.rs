@@ -465,6 +465,16 @@ fn a_blocked_client_is_served_only_while_it_may_use_its_database() {
     }
 }
 
+/// Waits for the reply, which a command of the replica's own thread can delay.
+fn change_bob(server: &Server, admin: &mut Session, rule: &str) {
+    let mut input = format!("ACL SETUSER bob {rule}\r\n").into_bytes();
+    let mut out = Vec::new();
+    ferric_test_support::eventually("the reply to ACL SETUSER", || {
+        server.execute(admin, &std::mem::take(&mut input), &mut out, true).next == Next::Read
+    });
+    assert_eq!(out, b"+OK\r\n");
+}
+
 #[test]
 fn replicas_and_exports_end_when_their_user_loses_the_command_or_a_database() {
     for command in ["PSYNC ? -1", "SYNC"] {
@@ -478,9 +488,9 @@ fn replicas_and_exports_end_when_their_user_loses_the_command_or_a_database() {
             let mut bob = server.connect(local_peer(7)).expect("accepted");
             bob.set_own_thread(true);
             assert_eq!(run(&server, &mut bob, &format!("AUTH bob x\r\n{command}")), "+OK\r\n");
-            run(&server, &mut admin, "ACL SETUSER bob -get");
+            change_bob(&server, &mut admin, "-get");
             assert!(!bob.is_closing(), "{command}");
-            run(&server, &mut admin, &format!("ACL SETUSER bob {rule}"));
+            change_bob(&server, &mut admin, rule);
             assert!(bob.is_closing(), "{command}, {rule}");
         }
     }
