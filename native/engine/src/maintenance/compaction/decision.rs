@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use crossbeam_epoch::{self as epoch, Guard};
 
 use super::scanned_record::{Decision, Found};
+use super::statistics::Pinned;
 use crate::base::probe::broken;
 use crate::format::address::ChainLocation;
 use crate::format::meta::End;
@@ -77,10 +78,12 @@ impl ByShard {
 pub(super) struct RecordFilter<'c> {
     core: &'c Core,
     route: fn(&[u8], u16) -> u16,
-    /// See `SegmentStats::pinned_from`.
-    pinned_from: u64,
+    pinned: Pinned,
     /// Values that need a new base, because they have records in the inputs.
     pub base_rewrites: BTreeSet<ColdValue>,
+    /// The newest records of those that have an expiry, with their keys. If such a value expires
+    /// before it gets its base, only this record shows that it is gone.
+    pub expiring: Vec<(Found, Box<[u8]>)>,
     by_shard: ByShard,
 }
 
@@ -88,13 +91,14 @@ impl<'c> RecordFilter<'c> {
     pub(super) fn new(
         core: &'c Core,
         route: fn(&[u8], u16) -> u16,
-        pinned_from: u64,
+        pinned: Pinned,
     ) -> RecordFilter<'c> {
         RecordFilter {
             core,
             route,
-            pinned_from,
+            pinned,
             base_rewrites: BTreeSet::new(),
+            expiring: Vec::new(),
             by_shard: ByShard::default(),
         }
     }
@@ -108,7 +112,7 @@ impl<'c> RecordFilter<'c> {
             _ if is_live => true,
             // This record may be the only evidence that the key has expired: see `unreferenced`.
             Kind::Put | Kind::PutCompressed | Kind::Delta | Kind::Base | Kind::Shared => {
-                header.expiry_ms != 0 && !self.is_droppable(header.sequence)
+                header.expiry_ms != 0 && !self.hides_nothing(header)
             }
             Kind::BasePart => false,
         }
@@ -226,12 +230,12 @@ impl<'c> RecordFilter<'c> {
         // It was there a moment ago, under the same lock.
         let Some(chain) = space.chains.get(handle) else { return Decision::Stay };
         let (end, newest) = (chain.meta.end(), chain.records.newest());
+        let is_newest = newest.address() == record.address;
         if self.is_to_expire(shard, end, now_ms) {
             self.core.note_expired(number, &chain.key, end);
             let key = chain.key.clone();
             self.expire(shard, (number, place), &key, end, guard);
             // Only the newest record shows that the value has expired, so it becomes the tombstone.
-            let is_newest = newest.address() == record.address;
             let end = || self.unless_droppable(&record.header, Decision::End);
             return if is_newest { end() } else { Decision::Drop };
         }
@@ -240,6 +244,9 @@ impl<'c> RecordFilter<'c> {
         }
         if chain.records.single_put().is_some() {
             return Decision::Copy;
+        }
+        if is_newest && record.header.expiry_ms != 0 && !self.hides_nothing(&record.header) {
+            self.expiring.push((Found::new(record.address, record.header, 0), chain.key.clone()));
         }
         self.base_rewrites.insert(ColdValue {
             shard: record.shard,
@@ -338,12 +345,19 @@ impl<'c> RecordFilter<'c> {
     }
 
     fn unless_droppable(&self, header: &Header, needed: Decision) -> Decision {
-        if self.is_droppable(header.sequence) { Decision::Drop } else { needed }
+        if self.hides_nothing(header) { Decision::Drop } else { needed }
+    }
+
+    /// Whether a tombstone in place of this record would hide no older record.
+    fn hides_nothing(&self, header: &Header) -> bool {
+        let continues_chain = matches!(header.kind, Kind::Delta | Kind::Base);
+        self.is_droppable(header.sequence)
+            && (!continues_chain || header.sequence <= self.pinned.chains)
     }
 
     /// Whether a tombstone with this sequence number hides no older record.
     pub(super) fn is_droppable(&self, sequence: u64) -> bool {
-        sequence <= self.pinned_from || broken!("tombstones are dropped early")
+        sequence <= self.pinned.records || broken!("tombstones are dropped early")
     }
 
     fn presence(&self, space: Option<&Space>, hash: u32, key: &[u8], guard: &Guard) -> Presence {

@@ -65,7 +65,7 @@ use erasure::Suspects;
 use estimate::Estimate;
 use reader::ReadFailure;
 use round::Round;
-use statistics::{SegmentInfo, SegmentStats};
+use statistics::{Pinned, SegmentInfo, SegmentStats};
 
 /// Compaction ignores its rate limit when sealed segments hold more than this multiple of the live
 /// bytes.
@@ -154,8 +154,7 @@ pub(crate) struct Plan {
     /// The inputs, divided into [`lanes`] for at most `threads` threads.
     lanes: Vec<Vec<SegmentInfo>>,
     threads: usize,
-    /// See [`SegmentStats::pinned_from`].
-    pinned_from: u64,
+    pinned: Pinned,
     /// The round is not limited to the rate, and yields less to commits.
     is_urgent: bool,
     /// Corrupt records that no key needs are dropped. One of them may be a tombstone, so only a
@@ -283,7 +282,10 @@ impl Compactor {
         let threads = if is_tight { 1 } else { lanes::threads_for(&self.core, rate) };
         let erased = self.suspects.as_ref().map_or(0, |it| it.pinned_from(&stats, &inputs));
         Planned::Round(Box::new(Plan {
-            pinned_from: stats.pinned_from(&inputs).max(erased),
+            pinned: Pinned {
+                records: stats.pinned_from(&inputs).max(erased),
+                chains: stats.chains_pinned_from(&inputs),
+            },
             is_urgent,
             skips_corruption: is_manual,
             copy_bytes: inputs.iter().map(|input| Estimate::of(&stats, input).worst_copy).sum(),
@@ -332,7 +334,7 @@ impl Compactor {
     /// See [`CompactionError`]; the copies made so far stay, and so do the inputs.
     pub(crate) fn run(
         &mut self,
-        Plan { lanes, threads, pinned_from, is_urgent, skips_corruption, .. }: Plan,
+        Plan { lanes, threads, pinned, is_urgent, skips_corruption, .. }: Plan,
         checkpointer: &Checkpointer,
         is_tight: bool,
     ) -> Result<(), CompactionError> {
@@ -347,7 +349,7 @@ impl Compactor {
                 self.route,
                 throttle.clone(),
                 &self.next_id,
-                pinned_from,
+                pinned,
             );
             round.lane = lane;
             round.is_urgent = is_urgent;

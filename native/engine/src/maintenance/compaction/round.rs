@@ -13,7 +13,7 @@ use super::output::Output;
 use super::reader::{ReadFailure, Reader};
 use super::repoint::{Move, repoint_all};
 use super::scanned_record::{Decision, Found};
-use super::statistics::{SegmentInfo, SegmentStats};
+use super::statistics::{Pinned, SegmentInfo, SegmentStats};
 use super::{CompactionError, Failure, should_compress};
 use crate::format::address::is_in_log;
 use crate::format::error::WriteError;
@@ -72,13 +72,13 @@ impl<'m> Round<'m> {
         route: fn(&[u8], u16) -> u16,
         throttle: Throttle<'m>,
         next_id: &'m Mutex<u64>,
-        pinned_from: u64,
+        pinned: Pinned,
     ) -> Round<'m> {
         Round {
             core,
             files,
             checkpointer,
-            filter: RecordFilter::new(core, route, pinned_from),
+            filter: RecordFilter::new(core, route, pinned),
             throttle,
             next_id,
             lane: 0,
@@ -102,6 +102,8 @@ impl<'m> Round<'m> {
         let decided = with_chains.try_for_each(|input| self.merge(input));
         self.is_dry_run = false;
         decided?;
+        // The records are decided on again when they are copied.
+        self.filter.expiring.clear();
         rewrite_bases(
             self.core,
             &std::mem::take(&mut self.filter.base_rewrites),
@@ -361,6 +363,7 @@ impl<'m> Round<'m> {
     /// Takes over what is left to do after a lane has copied its inputs.
     pub(super) fn absorb(&mut self, mut lane: Round<'_>) {
         self.filter.base_rewrites.append(&mut lane.filter.base_rewrites);
+        self.filter.expiring.append(&mut lane.filter.expiring);
         self.skipped.append(&mut lane.skipped);
     }
 
@@ -368,6 +371,9 @@ impl<'m> Round<'m> {
     pub(super) fn finish(&mut self, inputs: &[SegmentInfo]) -> Result<(), Failure> {
         rewrite_bases(self.core, &self.filter.base_rewrites, inputs, &mut self.throttle)?;
         rewrite_shared(self.core, inputs, &mut self.throttle)?;
+        let ended = self.end_expired();
+        self.discard();
+        ended?;
         match self.skipped.iter().find(|&&number| SegmentStats::live_in(self.core, &[number]) > 0) {
             Some(&number) => {
                 let what = "a key still needs a corrupt record; FERRICSTORE.DAMAGED lists it";
@@ -375,6 +381,18 @@ impl<'m> Round<'m> {
             }
             None => Ok(()),
         }
+    }
+
+    /// Writes tombstones for the values that have expired while they waited for a new base.
+    /// Otherwise a rebuild of the index would find their older records, which may have no expiry.
+    fn end_expired(&mut self) -> Result<(), Failure> {
+        for (mut record, key) in std::mem::take(&mut self.filter.expiring) {
+            self.filter.filter(&key, std::slice::from_mut(&mut record));
+            if record.decision == Decision::End {
+                self.end(&record, &key)?;
+            }
+        }
+        self.finish_output()
     }
 
     /// Records in a replicated log that nothing refers to records of the `inputs` any more.

@@ -47,6 +47,15 @@ struct Pin {
     min_sequence: u64,
 }
 
+/// The sequence numbers above which a round must keep the evidence that a key is gone.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Pinned {
+    /// See [`SegmentStats::pinned_from`].
+    pub records: u64,
+    /// See [`SegmentStats::chains_pinned_from`].
+    pub chains: u64,
+}
+
 /// The segments at one moment.
 pub(super) struct SegmentStats {
     /// Size of a segment in bytes.
@@ -126,6 +135,17 @@ impl SegmentStats {
             Some(pin) => pin.min_sequence,
             None => u64::MAX,
         }
+    }
+
+    /// As [`SegmentStats::pinned_from`], for values that expire during the round. Only the newest
+    /// record of a chain has its expiry, and the older ones pin nothing, because they are still live.
+    pub(super) fn chains_pinned_from(&self, going: &[SegmentInfo]) -> u64 {
+        if !going.iter().any(SegmentInfo::has_chains) {
+            return u64::MAX;
+        }
+        let stays = |known: &&SegmentInfo| going.iter().all(|input| input.number != known.number);
+        let with_chains = self.known.iter().filter(|known| known.has_chains()).filter(stays);
+        with_chains.map(|known| known.summary.min_sequence).min().unwrap_or(u64::MAX)
     }
 
     /// Entries that point to one of the segments, and values of other keys that are in one.

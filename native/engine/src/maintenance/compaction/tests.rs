@@ -186,31 +186,8 @@ impl Store {
             .collect();
     }
 
-    /// Removes what has expired from the index, and accounts for emptied spaces, as the sweeper
-    /// does.
     fn sweep(&self) {
-        for (number, shard) in (0..).zip(self.core.keyspace.shards()) {
-            let mut shard = shard.write();
-            for space in 0..usize::from(SPACES) {
-                for table in 0..shard.spaces[space].index.tables() {
-                    let (part, missing) = ((number, space), &mut Missing::default());
-                    sweep_table(
-                        &self.core,
-                        &mut shard,
-                        part,
-                        table,
-                        (self.now, Precision::InMemory),
-                        missing,
-                    );
-                }
-            }
-        }
-        for (number, space) in std::mem::take(&mut *self.core.keyspace.spaces().emptied.lock()) {
-            let mut shard = self.core.keyspace.shards()[number].write();
-            for slot in (0..space.index.tables()).flat_map(|table| space.index.entries(table)) {
-                shard.live.remove(slot.address(), slot, None);
-            }
-        }
+        sweep(&self.core, self.now);
     }
 
     /// Waits until everything is durable.
@@ -432,6 +409,25 @@ impl Store {
         let merged = |state: &&crate::log::SegmentState| state.number >= 1 << 32;
         let merged = states.iter().filter(merged).count();
         (states.len() - merged, merged)
+    }
+}
+
+/// Removes what has expired from the index, and accounts for emptied spaces, as the sweeper does.
+fn sweep(core: &Core, now_ms: u64) {
+    for (number, shard) in (0..).zip(core.keyspace.shards()) {
+        let mut shard = shard.write();
+        for space in 0..usize::from(SPACES) {
+            for table in 0..shard.spaces[space].index.tables() {
+                let (part, missing) = ((number, space), &mut Missing::default());
+                sweep_table(core, &mut shard, part, table, (now_ms, Precision::InMemory), missing);
+            }
+        }
+    }
+    for (number, space) in std::mem::take(&mut *core.keyspace.spaces().emptied.lock()) {
+        let mut shard = core.keyspace.shards()[number].write();
+        for slot in (0..space.index.tables()).flat_map(|table| space.index.entries(table)) {
+            shard.live.remove(slot.address(), slot, None);
+        }
     }
 }
 

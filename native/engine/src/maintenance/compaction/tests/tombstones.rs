@@ -1,6 +1,8 @@
 //! Deleted and expired keys stay gone, and their tombstones go when that is safe.
 
 use super::*;
+use crate::keyspace::object::{Codec, Malformed, Object};
+use crate::store::access::Op;
 
 pub(super) fn check_deleted_key_stays_deleted(mut store: Store) {
     store.put(b"gone", b"1");
@@ -111,4 +113,76 @@ fn a_few_tombstones_do_not_make_compaction_copy_many_long_values() {
         store.check();
         assert_eq!(store.count(Kind::Delete), left, "values of {len} bytes");
     }
+}
+
+/// Values whose expiry is changed by a delta, and which are never read.
+struct Patchable;
+
+impl Codec for Patchable {
+    fn is_object(&self, _: Meta, _: usize) -> bool {
+        false
+    }
+
+    fn takes_deltas(&self, _: Meta) -> bool {
+        true
+    }
+
+    fn decode(&self, _: Meta, _: &[u8]) -> Result<Box<dyn Object>, Malformed> {
+        Err(Malformed)
+    }
+}
+
+/// Only the value's delta has its expiry, and only that delta's segment is to be compacted. No dead
+/// record elsewhere makes compaction keep tombstones.
+fn with_expiring_chain() -> Store {
+    let mut store = Store::with(|options| options.codec = Arc::new(Patchable));
+    store.put(b"k", &vec![1; 70_000]);
+    store.put(b"next", &vec![1; 70_000]);
+    store.wait_synced();
+    store
+        .compactor
+        .leave_out(0..store.core.log.segments.number_of(store.core.log.position()).unwrap());
+    let mut access = store.enter();
+    let key = access.key(0, route(b"k", 3), b"k");
+    let meta = Meta { expiry_ms: NOW + 10, ..Meta::default() };
+    access.lock(&key).write(&[Op::Patch { key, meta, delta: &[] }]).expect("patched");
+    drop(access);
+    store.seal();
+    store
+}
+
+/// Runs a round, and returns how many tombstones and deltas it leaves.
+fn compact_chain(store: &mut Store) -> (usize, usize) {
+    assert!(store.round(Effort::Everything).expect("merge"));
+    store.io.on_call(Box::new(|_, _| {}));
+    store.publish();
+    (store.count(Kind::Delete), store.count(Kind::Delta))
+}
+
+#[test]
+fn a_chain_that_has_not_expired_leaves_no_tombstone() {
+    assert_eq!(compact_chain(&mut with_expiring_chain()), (0, 1));
+}
+
+#[test]
+fn a_chain_that_compaction_finds_expired_leaves_a_tombstone() {
+    let mut store = with_expiring_chain();
+    store.pass(5_000);
+    assert_eq!(compact_chain(&mut store), (1, 0));
+}
+
+#[test]
+fn a_chain_that_expires_before_its_new_base_is_written_leaves_a_tombstone() {
+    let mut store = with_expiring_chain();
+    let (core, clock) = (Arc::clone(&store.core), Arc::clone(&store.clock));
+    let merging = thread::current().id();
+    // The round publishes its copies after all decisions, and before it writes new bases.
+    store.io.on_call(Box::new(move |_, _| {
+        let has_copied = core.log.segments.states().iter().any(|it| it.number >= 1 << 32);
+        if has_copied && thread::current().id() == merging {
+            clock.set(NOW + 5_000);
+            sweep(&core, NOW + 5_000);
+        }
+    }));
+    assert_eq!(compact_chain(&mut store), (1, 0));
 }
