@@ -122,6 +122,8 @@ pub(crate) struct Admission {
     pub ceiling: AtomicU64,
     /// The last write that was refused had reached it, and did not lack space.
     pub was_at_ceiling: AtomicBool,
+    /// The address that the last refused part of a base would have reached.
+    refused_image_end: AtomicU64,
     /// Whether compaction runs in the background. Without it there is nothing to wait for.
     compacts: bool,
     timeout_ms: u64,
@@ -157,6 +159,7 @@ impl Admission {
             state: Mutex::new(state),
             ceiling: AtomicU64::new(u64::MAX),
             was_at_ceiling: AtomicBool::new(false),
+            refused_image_end: AtomicU64::new(0),
             compacts,
             timeout_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
             tight: AtomicBool::new(false),
@@ -221,6 +224,9 @@ impl Admission {
             return Ok(());
         }
         if !WAITING.contains(&tier) {
+            if tier == Tier::Image {
+                self.refused_image_end.store(to, Ordering::Relaxed);
+            }
             return Err(WriteError::Full);
         }
         let mut state = self.state.lock();
@@ -256,6 +262,11 @@ impl Admission {
             self.wake();
         }
         Err(WriteError::Busy)
+    }
+
+    /// Whether a part of a base has been refused, and would still not fit.
+    pub(super) fn has_refused_image(&self) -> bool {
+        self.refused_image_end.load(Ordering::Relaxed) > self.limit(Tier::Image)
     }
 
     /// Remembers a write that was not admitted, unless a larger one is waiting.

@@ -41,6 +41,12 @@ impl Log {
         self.position() + len <= self.admission.limit(Tier::Image)
     }
 
+    /// Whether new bases are being refused. One can be although [`Log::has_space_for_image`] holds,
+    /// as when it has to begin a new segment.
+    pub(crate) fn refuses_images(&self) -> bool {
+        self.admission.has_refused_image() || self.overdue().is_some()
+    }
+
     /// Whether the disk has space for `len` bytes that will be appended in several writes.
     ///
     /// # Errors

@@ -231,6 +231,13 @@ impl Locked<'_, '_> {
         if chain.object.as_deref().is_some_and(is_small) {
             return core.rewrite_small(shard, number, handle);
         }
+        // The command runs again whatever becomes of the rewrite, so it must not ask in vain.
+        if chain.damaged {
+            return Err(WriteError::Damaged);
+        }
+        if core.log.refuses_images() {
+            return Err(WriteError::Full);
+        }
         let (hash, stamp, space) = (key.hash, chain.stamp(), space.id);
         let address = ChainLocation::Handle(handle).address();
         self.access.missing.add_rewrite(ColdValue {

@@ -27,6 +27,8 @@ mod list;
 #[allow(dead_code, missing_docs)]
 mod rng;
 
+mod new_base;
+
 use list::{KIND, List, Lists, delta, strings};
 use rng::Rng;
 
@@ -85,13 +87,17 @@ impl Store {
     }
 
     fn open(disk: &SimIo, clock: &Arc<ManualClock>, max_memory: u64) -> Arc<Engine> {
+        Engine::open(Store::options(disk, clock, max_memory)).expect("an intact store")
+    }
+
+    fn options(disk: &SimIo, clock: &Arc<ManualClock>, max_memory: u64) -> Options {
         let mut options = Options::new("/store", Arc::new(disk.clone()));
         (options.shards, options.spaces, options.route) = (2, SPACES, route);
         (options.segment_size, options.max_memory) = (1 << SHIFT, max_memory);
         (options.writes_zeros, options.maintenance) = (false, false);
         options.clock = Arc::clone(clock) as _;
         options.codec = Arc::new(Lists);
-        Engine::open(options).expect("an intact store")
+        options
     }
 
     fn reopen(&mut self) {

@@ -1,0 +1,89 @@
+//! A command that waits for a new base ends, also if that base cannot be written.
+
+use ferric_runtime::sim::{self, Simulation};
+
+use super::*;
+use crate::log::{Grant, TIERS};
+
+const NAME: &[u8] = b"key";
+const IMAGE_BYTES: usize = 100_000;
+
+/// A store whose log is replayed elsewhere, so that no delta may refer to its compacted value.
+fn with_compacted_value() -> Store {
+    let mut store = Store::new(1, u64::MAX);
+    store.engine.close().expect("close");
+    let options = Store::options(&store.disk, &store.clock, u64::MAX);
+    store.engine = Engine::open(Options { replayable: true, ..options }).expect("an intact store");
+    let image = List::of(&[vec![1; IMAGE_BYTES]]).image();
+    put(&store, NAME, KIND, &image);
+    put(&store, b"garbage", 0, &[0; 20_000]);
+    put(&store, b"garbage", 0, &[0; 70_000]);
+    let (sender, receiver) = channel();
+    store.engine.compact_now(Box::new(move |outcome| sender.send(outcome).expect("heard")));
+    receiver.receive("the compaction").expect("compacted");
+    assert!(store.engine.stats().merged_segments > 0);
+    store.get(0, NAME).expect("the value");
+    store
+}
+
+fn put(store: &Store, name: &[u8], kind: u8, value: &[u8]) {
+    store.run(|access| {
+        let key = store.key(access, 0, name);
+        Ok(access.lock(&key).put(&key, Meta { kind, ..Meta::default() }, value)?)
+    });
+    sim::run_until_idle();
+}
+
+/// Logs a change with a new expiry. Panics if that needs a thousand attempts.
+fn write(store: &Store, delta: &[u8]) -> Result<(), WriteError> {
+    store.run(|access| {
+        let key = store.key(access, 0, NAME);
+        let meta = Meta { kind: KIND, expiry_ms: 2 * NOW, ..Meta::default() };
+        match access.lock(&key).write(&[Op::Patch { key, meta, delta }]) {
+            Err(error @ (WriteError::Cold | WriteError::Busy)) => Err(error.into()),
+            outcome => Ok(outcome),
+        }
+    })
+}
+
+fn grant(store: &Store, bytes: u64) {
+    let position = store.core().log.position();
+    store.core().log.admission.grant(&Grant {
+        position,
+        ends: [position + bytes; TIERS],
+        tight: true,
+        paced: false,
+        is_offloading: false,
+        headroom: None,
+        nearly_full: false,
+        obtainable: bytes,
+        now_ms: 0,
+    });
+}
+
+#[test]
+fn a_write_is_refused_while_its_new_base_does_not_fit_behind_the_open_segment() {
+    let _simulation = Simulation::start(1);
+    let store = with_compacted_value();
+    // Leaves most of the open segment unused, which is too little for the base.
+    put(&store, b"filler", 0, &[0; 70_000]);
+    grant(&store, store.core().image_space(IMAGE_BYTES as u64));
+    assert_eq!(write(&store, &delta(0, b"")), Err(WriteError::Full));
+    assert!(store.core().log.refuses_images(), "the base was expected to fit");
+    grant(&store, 1 << 20);
+    assert_eq!(write(&store, &delta(0, b"")), Ok(()));
+}
+
+#[test]
+fn a_new_expiry_is_refused_if_the_value_is_too_damaged_for_a_new_base() {
+    let _simulation = Simulation::start(1);
+    let store = with_compacted_value();
+    for shard in store.core().keyspace.shards() {
+        let chains = &mut shard.write().spaces[0].chains;
+        if let Some(chain) = chains.get_mut(0) {
+            chain.damaged = true;
+            chains.set_object(0, None);
+        }
+    }
+    assert_eq!(write(&store, &[]), Err(WriteError::Damaged));
+}
