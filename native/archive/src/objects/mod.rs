@@ -44,7 +44,7 @@ pub(crate) const MAX_PARALLEL: usize = 8;
 /// An archive in a bucket. Its methods block.
 #[derive(Clone, Debug)]
 pub struct Archive {
-    bucket: Arc<dyn Bucket>,
+    pub(crate) bucket: Arc<dyn Bucket>,
 }
 
 /// Consecutive frames from an archive.

@@ -14,7 +14,6 @@ pub use choice::check_owner_records;
 pub use download::{Request, Restored, StoreOptions, download, is_store, remove_store};
 pub use overview::{History, Ownership, Window, histories};
 pub(crate) use plan::latest_timeline;
-pub use retry::RetryingBucket;
 pub use verify::{Verification, verify};
 
 /// The state to restore.

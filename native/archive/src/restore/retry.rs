@@ -7,11 +7,25 @@ use std::time::Duration;
 use ferric_bucket::{Bucket, Error, ObjectInfo, Payload, Result, Stats};
 use ferric_runtime::{Backoff, thread, time};
 
-const BACKOFF: Backoff = Backoff { min: Duration::from_millis(100), max: Duration::from_secs(5) };
+use crate::Archive;
 
-/// A bucket whose reads outlast an outage. Writes are not retried: a restore works without leases.
+const BACKOFF: Backoff = Backoff { min: Duration::from_millis(100), max: Duration::from_secs(5) };
+/// How long a failed read is retried.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl Archive {
+    /// The same archive, for one restore, whose reads outlast an outage. When a read first fails,
+    /// `on_retry` receives a message for the operator.
+    #[must_use]
+    pub fn with_retries(&self, on_retry: fn(&str)) -> Archive {
+        let bucket = RetryingBucket::new(Arc::clone(&self.bucket), OUTAGE_TIMEOUT, on_retry);
+        Archive::new(Arc::new(bucket))
+    }
+}
+
+/// Writes are not retried: a restore works without leases.
 #[derive(Debug)]
-pub struct RetryingBucket {
+struct RetryingBucket {
     bucket: Arc<dyn Bucket>,
     timeout: Duration,
     on_retry: fn(&str),
@@ -20,8 +34,8 @@ pub struct RetryingBucket {
 }
 
 impl RetryingBucket {
-    /// Retries a read for `timeout` after its first failure, whose cause `on_retry` receives.
-    pub fn new(bucket: Arc<dyn Bucket>, timeout: Duration, on_retry: fn(&str)) -> RetryingBucket {
+    /// Retries a read for `timeout` after its first failure.
+    fn new(bucket: Arc<dyn Bucket>, timeout: Duration, on_retry: fn(&str)) -> RetryingBucket {
         RetryingBucket { bucket, timeout, on_retry, failure: OnceLock::new() }
     }
 
@@ -45,7 +59,7 @@ impl RetryingBucket {
                 return Err(self.failure.get_or_init(|| Error::Unavailable(text)).clone());
             }
             if failures == 0 {
-                (self.on_retry)(&cause);
+                (self.on_retry)(&format!("{cause}; retrying for {} s", self.timeout.as_secs()));
             }
             thread::sleep(BACKOFF.delay(failures));
             failures += 1;

@@ -7,9 +7,8 @@ mod moment;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
-use ferric_archive::restore::{Request, RetryingBucket, Target, histories, verify};
+use ferric_archive::restore::{Request, Target, histories, verify};
 use ferric_archive::{Archive, group_location};
 use ferric_bucket::Location;
 use ferric_config::parse_size;
@@ -58,8 +57,6 @@ full sync, 2 = nothing was restored or checked.
 /// The memory budget for opening the restored store. Its index may exceed that.
 const MEMORY_BUDGET_BYTES: u64 = 512 << 20;
 const MIN_LOCAL_LIMIT: u64 = 16 << 20;
-/// How long a failed read from an object store is retried.
-const OUTAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default, PartialEq)]
 struct Options {
@@ -165,10 +162,7 @@ fn open(location: &Location) -> Outcome<Archive> {
         return Ok(Archive::new(location.open(&Default::default())?));
     }
     let bucket = location.open(&bucket_settings()?.bucket_options()?)?;
-    let bucket = RetryingBucket::new(bucket, OUTAGE_TIMEOUT, |cause| {
-        eprintln!("ferricstore restore: {cause}; retrying for {} s", OUTAGE_TIMEOUT.as_secs());
-    });
-    Ok(Archive::new(Arc::new(bucket)))
+    Ok(Archive::new(bucket).with_retries(|message| eprintln!("ferricstore restore: {message}")))
 }
 
 fn execute(options: &Options) -> Outcome<u8> {

@@ -268,5 +268,6 @@ pub(super) fn at_start(
     let (dir, tier) = (&engine.dir, CloudTier::of(&engine.cloud));
     let request =
         Request { target, timeline: None, io, dir, tier, clock, succeeds, progress: &mut progress };
-    restore(archive, request, engine.max_memory)
+    let archive = archive.with_retries(|message| log::warn!("restoring the archive: {message}"));
+    restore(&archive, request, engine.max_memory)
 }

@@ -5,7 +5,9 @@ mod tiered;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 
+use ferric_archive::Archive;
 use ferric_archive::restore::Target;
+use ferric_bucket::{Bucket, DirectoryBucket, SimulatedBucket};
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::{Options, ReadOnlyStore, tools};
@@ -90,6 +92,28 @@ fn a_restore_keeps_files_created_just_before_its_lock() {
         assert!(files.contains(&path), "{files:?}");
         assert_eq!(files.contains(&Path::new(DIR).join(MARKER)), name == MARKER);
     }
+}
+
+#[test]
+fn a_restore_at_the_start_outlasts_a_brief_outage() {
+    let dir = ArchiveDir::new();
+    let mut fixture = start(SimIo::new(), dir.options(false));
+    fixture.run("SET key kept");
+    assert!(flush_archive(&fixture.server, TIMEOUT));
+    finish_archive(&fixture.server);
+    let (files, service) = (DirectoryBucket::new(dir.0.clone()), Arc::new(SimulatedBucket::new(0)));
+    for object in files.list("", None, usize::MAX).expect("listed") {
+        let contents = files.get(&object.name).expect("read");
+        service.create(&object.name, Arc::new(contents)).expect("copied");
+    }
+    let recovering = Arc::clone(&service);
+    service.set_outage(true);
+    service.interrupt_after(4, move || recovering.set_outage(false));
+
+    let disk = SimIo::new();
+    let options = Options::new(DIR, Arc::new(disk.clone()));
+    at_start(&Archive::new(service), Target::Latest, &options, 0).expect("restored");
+    assert_eq!(start(disk, ServerOptions::default()).run("GET key"), "$4\r\nkept\r\n");
 }
 
 #[test]
