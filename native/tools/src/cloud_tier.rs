@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferric_bucket::Location;
+use ferric_bucket::{BucketOptions, Error, Location, Probe, is_probe_forbidden, probe_for_tier};
 use ferric_engine::io::PosixIo;
 use ferric_engine::{CloudOptions, CloudTier};
 
@@ -24,4 +24,38 @@ pub(crate) fn open(
     let options = CloudOptions::new(bucket, Arc::new(PosixIo), dir);
     let location = location.to_string();
     Ok(CloudTier::new(CloudOptions { location, local_limit, timeout: TIMEOUT, ..options }))
+}
+
+/// Tests the bucket of a tier. Credentials that are limited to `tier/` suffice for a server, so for
+/// those the test runs in that folder.
+pub(crate) fn probe(location: &Location, options: &BucketOptions) -> Result<Probe, String> {
+    let bucket = location.open(options).map_err(|error| error.to_string())?;
+    match probe_for_tier(&*bucket) {
+        Err(Error::Refused(_)) if is_probe_forbidden(&*bucket) => {
+            let folder = Location::parse(&format!("{location}/tier"))?;
+            folder.open(options).and_then(|bucket| probe_for_tier(&*bucket))
+        }
+        probed => probed,
+    }
+    .map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use ferric_test_support::TempDir;
+
+    use super::*;
+
+    #[test]
+    fn access_to_the_tiers_own_folder_suffices() {
+        let dir = TempDir::new();
+        let (location, options) = (Location::Directory(dir.path().into()), Default::default());
+        // A file in the place of a folder refuses writes, even those of root.
+        let forbid = |folder| std::fs::write(dir.path().join(folder), "").expect("written");
+        forbid("probe");
+        assert!(probe(&location, &options).expect("usable").may_delete);
+        std::fs::remove_dir_all(dir.path().join("tier")).expect("the test has run there");
+        forbid("tier");
+        probe(&location, &options).expect_err("no folder is writable");
+    }
 }

@@ -27,12 +27,7 @@ pub(super) fn examine(settings: &Settings, data: &Path) -> Vec<Finding> {
         _ => return Vec::new(),
     };
     let began = Instant::now();
-    let probed = settings.bucket_options().and_then(|options| {
-        let bucket = location.open(&options);
-        bucket
-            .and_then(|bucket| ferric_bucket::probe_for_tier(&*bucket))
-            .map_err(|error| error.to_string())
-    });
+    let probed = settings.bucket_options().and_then(|it| crate::cloud_tier::probe(&location, &it));
     let limit =
         if limit > 0 { format!("a local limit of {}", size(limit)) } else { "no limit".into() };
     let bucket = match probed.map(|probe| probe.may_delete) {

@@ -152,7 +152,7 @@ fn open_tier(options: &Options, dir: &Path) -> Outcome<Option<(Arc<CloudTier>, L
         return Err("the cloud tier cannot be inside the data directory".into());
     }
     // Probe now, so that a bad bucket does not fail hours later or in the restored server.
-    ferric_bucket::probe_for_tier(&*location.open(&bucket_settings()?.bucket_options()?)?)?;
+    crate::cloud_tier::probe(&location, &bucket_settings()?.bucket_options()?)?;
     Ok(Some((crate::cloud_tier::open(&location, dir, limit)?, location)))
 }
 
