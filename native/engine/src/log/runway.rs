@@ -29,7 +29,7 @@ impl Runway {
         Runway(Mutex::new(State { start: 0, len: u64::MAX, longest: 0, is_reached: false }))
     }
 
-    /// Whether a segment of `len` bytes may be begun at the address `start`. If not, the caller
+    /// Whether segments of `len` bytes may be begun at the address `start`. If not, the caller
     /// waits for the committer or for the next measurement.
     pub(super) fn admits(&self, start: u64, len: u64) -> bool {
         let mut state = self.0.lock();
@@ -59,5 +59,48 @@ impl Runway {
     /// The longest segment that was asked for since the last call.
     pub(crate) fn take_longest(&self) -> u64 {
         std::mem::take(&mut self.0.lock().longest)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use ferric_io::sim::SimIo;
+    use ferric_runtime::sim::{self, Simulation};
+
+    use crate::engine::Engine;
+    use crate::format::error::WriteError;
+    use crate::format::meta::Meta;
+    use crate::store::options::Options;
+
+    const SEGMENT_BYTES: u64 = 64 << 10;
+
+    #[test]
+    fn a_long_write_asks_for_a_runway_that_also_covers_an_open_segment_without_a_file() {
+        let _simulation = Simulation::start(1);
+        let disk = SimIo::new();
+        let mut options = Options::new("/store", Arc::new(disk.clone()));
+        (options.shards, options.segment_size, options.maintenance) = (1, SEGMENT_BYTES, false);
+        let engine = Engine::open(options).expect("open");
+        let put = |len: usize| {
+            let mut access = engine.enter(0);
+            let key = access.key(0, 0, b"key");
+            access.lock(&key).put(&key, Meta::default(), &vec![1; len])
+        };
+        put(1).expect("written");
+        sim::run_until_idle();
+
+        let log = &engine.core().log;
+        disk.disk_full_after(disk.used());
+        assert!(log.leave(0));
+        sim::run_until_idle();
+        assert!(log.segments.file(1).is_none(), "the opening frame has found no space");
+        disk.disk_full_after(1 << 30);
+
+        log.runway.grant(SEGMENT_BYTES, SEGMENT_BYTES);
+        assert_eq!(put(100_000), Err(WriteError::Busy));
+        log.runway.grant(SEGMENT_BYTES, log.runway.take_longest());
+        assert_eq!(put(100_000), Ok(()));
     }
 }

@@ -108,8 +108,11 @@ impl Log {
             return true;
         }
         let (id, span) = self.next_segment(tail, len);
-        let is_admitted = self.runway.admits(self.segments.start(id), span * self.segments.size());
-        if !is_admitted && span > 1 {
+        // An open segment whose opening frame has found no space has no file yet either.
+        let start = self.segments.start(if self.lacks_frames(tail) { tail.segment } else { id });
+        let needed = self.segments.start(id + span) - start;
+        let is_admitted = self.runway.admits(start, needed);
+        if !is_admitted && needed > self.segments.size() {
             // The runway may be too short for it, and only a measurement extends it.
             self.admission.wake();
         }
