@@ -29,15 +29,17 @@ pub(crate) fn open(
 /// Tests the bucket of a tier. Credentials that are limited to `tier/` suffice for a server, so for
 /// those the test runs in that folder.
 pub(crate) fn probe(location: &Location, options: &BucketOptions) -> Result<Probe, String> {
-    let bucket = location.open(options).map_err(|error| error.to_string())?;
-    match probe_for_tier(&*bucket) {
-        Err(Error::Refused(_)) if is_probe_forbidden(&*bucket) => {
-            let folder = Location::parse(&format!("{location}/tier"))?;
-            folder.open(options).and_then(|bucket| probe_for_tier(&*bucket))
+    let open = |location: &Location| location.open(options).map_err(|error| error.to_string());
+    let bucket = open(location)?;
+    let mut probed = probe_for_tier(&*bucket);
+    if matches!(probed, Err(Error::Refused(_))) && is_probe_forbidden(&*bucket) {
+        let folder = open(&Location::parse(&format!("{location}/tier"))?)?;
+        // Otherwise the first error is clearer, because it names the location that was given.
+        if !is_probe_forbidden(&*folder) {
+            probed = probe_for_tier(&*folder);
         }
-        probed => probed,
     }
-    .map_err(|error| error.to_string())
+    probed.map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -56,6 +58,7 @@ mod tests {
         assert!(probe(&location, &options).expect("usable").may_delete);
         std::fs::remove_dir_all(dir.path().join("tier")).expect("the test has run there");
         forbid("tier");
-        probe(&location, &options).expect_err("no folder is writable");
+        let error = probe(&location, &options).expect_err("no folder is writable");
+        assert!(!error.contains(&format!("{location}/tier")), "{error}");
     }
 }
