@@ -231,7 +231,7 @@ impl Locked<'_, '_> {
         if chain.object.as_deref().is_some_and(is_small) {
             return core.rewrite_small(shard, number, handle);
         }
-        // The command runs again whatever becomes of the rewrite, so it must not ask in vain.
+        // The command runs again after the rewrite, so one that cannot succeed would loop for ever.
         if chain.damaged {
             return Err(WriteError::Damaged);
         }
