@@ -10,7 +10,6 @@ use std::sync::{Arc, OnceLock};
 use crossbeam_epoch::Guard;
 use ferric_runtime::sync::Mutex;
 
-use crate::base::deferred_free::DeferredFree;
 use crate::format::address::{CACHE, POSITION_BITS, position};
 use crate::log::Buffer;
 
@@ -19,7 +18,7 @@ const SHIFTS: std::ops::RangeInclusive<u32> = 16..=20;
 /// A shard's share of the budget is about this many chunks: few enough to count quickly, and enough
 /// that a partly used chunk at either end of a queue wastes little.
 const CHUNKS_PER_SHARD: u64 = 128;
-/// Unused chunks that are kept for reuse; more are returned to the system.
+/// Unused chunks that [`Chunks::free_unused`] keeps for reuse.
 const MAX_SPARE_CHUNKS: usize = 16;
 /// Entries of the first table of bases; each further table is twice as long as the one before.
 const FIRST_TABLE: u64 = 64;
@@ -46,7 +45,6 @@ pub(crate) struct Chunks {
     /// Bytes allocated from the system.
     allocated: AtomicU64,
     hits: [Stripe; STRIPES],
-    deferred_free: DeferredFree,
 }
 
 #[derive(Default)]
@@ -57,12 +55,13 @@ struct Pool {
     spare: Vec<u32>,
     /// Numbers without memory.
     vacant: Vec<u32>,
+    /// Memory of former chunks. It is not freed where they are released, which may be under a lock.
+    unused: Vec<Buffer>,
 }
 
 impl Chunks {
-    /// Chunks for the caches of `shards` shards that will use about `budget` bytes together. Memory
-    /// is returned to the system by the thread that drains the queue of `deferred_free`.
-    pub(crate) fn new(budget: u64, shards: u16, deferred_free: DeferredFree) -> Arc<Chunks> {
+    /// Chunks for the caches of `shards` shards that will use about `budget` bytes together.
+    pub(crate) fn new(budget: u64, shards: u16) -> Arc<Chunks> {
         let share = budget / u64::from(shards.max(1)) / CHUNKS_PER_SHARD;
         let shift = share.max(1).ilog2().clamp(*SHIFTS.start(), *SHIFTS.end());
         let chunks = Chunks {
@@ -73,7 +72,6 @@ impl Chunks {
             max_waiting: AtomicU64::new(0),
             allocated: AtomicU64::new(0),
             hits: Default::default(),
-            deferred_free,
         };
         chunks.set_budget(budget);
         Arc::new(chunks)
@@ -97,7 +95,7 @@ impl Chunks {
         1 << self.shift
     }
 
-    /// Bytes allocated from the system: chunks in the caches, spare ones, and those that wait for
+    /// Bytes allocated from the system: chunks in the caches, unused ones, and those that wait for
     /// readers.
     pub(crate) fn allocated(&self) -> u64 {
         self.allocated.load(Ordering::Relaxed)
@@ -139,9 +137,36 @@ impl Chunks {
         }
     }
 
-    /// A chunk of `len` bytes, which may exceed the common size; `None` as for `take`.
+    /// A chunk of `len` bytes, which may exceed the common size; `None` as for `take`. The caller
+    /// holds no lock, and first frees as much unused memory. Otherwise that would grow as fast as
+    /// clients read, for as long as the background thread is delayed.
     pub(super) fn take_sized(self: &Arc<Self>, len: usize) -> Option<Chunk> {
-        if self.is_backlogged() { None } else { self.allocate(len) }
+        if self.is_backlogged() {
+            return None;
+        }
+        self.free(len);
+        self.allocate(len)
+    }
+
+    /// Returns unused memory to the system, except for a few spare chunks.
+    pub(crate) fn free_unused(&self) {
+        let mut pool = self.pool.lock();
+        let kept = pool.spare.len().min(MAX_SPARE_CHUNKS);
+        for number in pool.spare.split_off(kept) {
+            self.vacate(&mut pool, number);
+        }
+        let bytes = pool.unused.iter().map(Buffer::len).sum();
+        drop(pool);
+        self.free(bytes);
+    }
+
+    /// Frees at least `bytes` of unused memory, or all of it.
+    fn free(&self, mut bytes: usize) {
+        while bytes > 0 {
+            let Some(buffer) = self.pool.lock().unused.pop() else { return };
+            bytes = bytes.saturating_sub(buffer.len());
+            self.allocated.fetch_sub(buffer.len() as u64, Ordering::Relaxed);
+        }
     }
 
     /// Whether allocation is refused because too much memory waits for readers.
@@ -173,18 +198,13 @@ impl Chunks {
     /// Takes back a chunk that no thread can be reading.
     fn release(&self, number: u32, len: usize) {
         let mut pool = self.pool.lock();
-        if len == self.size() && pool.spare.len() < MAX_SPARE_CHUNKS {
-            pool.spare.push(number);
-            return;
-        }
+        if len == self.size() { pool.spare.push(number) } else { self.vacate(&mut pool, number) }
+    }
+
+    fn vacate(&self, pool: &mut Pool, number: u32) {
         self.base(number.into()).store(std::ptr::null_mut(), Ordering::Release);
-        let buffer = pool.memory[number as usize].take();
+        pool.unused.extend(pool.memory[number as usize].take());
         pool.vacant.push(number);
-        drop(pool);
-        self.allocated.fetch_sub(len as u64, Ordering::Relaxed);
-        if let Some(buffer) = buffer {
-            self.deferred_free.put(Arc::new(buffer));
-        }
     }
 
     fn base(&self, number: u64) -> &AtomicPtr<u8> {
@@ -246,13 +266,11 @@ mod tests {
     use ferric_test_support::{Deadline, Receive};
 
     use super::*;
-    use crate::base::deferred_free::deferred_free_channel;
     use crossbeam_epoch as epoch;
 
     #[test]
     fn every_chunk_number_has_a_distinct_base_slot() {
-        let (deferred_free, _free_queue) = deferred_free_channel();
-        let chunks = Chunks::new(0, 1, deferred_free);
+        let chunks = Chunks::new(0, 1);
         let places: ferric_runtime::random::HashSet<*const AtomicPtr<u8>> =
             (0..10_000).map(|number| std::ptr::from_ref(chunks.base(number))).collect();
         assert_eq!(places.len(), 10_000);
@@ -262,16 +280,30 @@ mod tests {
 
     #[test]
     fn the_chunk_size_follows_the_budget() {
-        let size = |budget, shards| Chunks::new(budget, shards, deferred_free_channel().0).size();
+        let size = |budget, shards| Chunks::new(budget, shards).size();
         assert_eq!(size(0, 0), 64 << 10);
         assert_eq!(size(1 << 30, 16), 512 << 10);
         assert_eq!(size(1 << 40, 2), 1 << 20);
     }
 
     #[test]
+    fn evicted_chunks_do_not_pile_up_while_the_background_thread_is_delayed() {
+        const LARGE: usize = 200_000;
+        const COMMON_CHUNKS: usize = 3 * MAX_SPARE_CHUNKS;
+        let chunks = Chunks::new(0, 1);
+        for _ in 0..10 {
+            drop(chunks.take_sized(LARGE).expect("memory"));
+            let common: Option<Vec<Chunk>> = (0..COMMON_CHUNKS).map(|_| chunks.take()).collect();
+            drop(common.expect("memory"));
+        }
+        assert_eq!(chunks.allocated() as usize, LARGE + COMMON_CHUNKS * chunks.size());
+        chunks.free_unused();
+        assert_eq!(chunks.allocated() as usize, MAX_SPARE_CHUNKS * chunks.size());
+    }
+
+    #[test]
     fn memory_is_used_again_only_when_no_reader_is_left() {
-        let (deferred_free, free_queue) = deferred_free_channel();
-        let chunks = Chunks::new(0, 1, deferred_free);
+        let chunks = Chunks::new(0, 1);
         let reader = thread::spawn({
             let chunks = Arc::clone(&chunks);
             let (ready, wait) = std::sync::mpsc::channel();
@@ -310,7 +342,7 @@ mod tests {
             deadline.check("the chunk is reclaimed");
             deadline.pause();
         }
-        free_queue.empty();
+        chunks.free_unused();
         assert_eq!(chunks.allocated(), chunks.size() as u64, "only the spare chunk is left");
         assert_eq!(chunks.take().expect("spare").number, number);
     }

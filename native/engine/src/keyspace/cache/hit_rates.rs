@@ -25,7 +25,6 @@ use ferric_test_support::from_env;
 
 use super::chunks::Chunks;
 use super::{Cache, Candidate, Moved};
-use crate::base::deferred_free::deferred_free_channel;
 
 /// Bytes of a record with its padding; the entry's head comes on top.
 const RECORD: usize = 600;
@@ -119,15 +118,13 @@ struct Real {
     chunks: std::sync::Arc<Chunks>,
     index: Vec<u64>,
     record: Vec<u8>,
-    free_queue: crate::base::deferred_free::DeferredFreeQueue,
 }
 
 impl Real {
     fn new(keys: u32, limit: u64) -> Real {
-        let (deferred_free, free_queue) = deferred_free_channel();
-        let chunks = Chunks::new(limit, 1, deferred_free);
+        let chunks = Chunks::new(limit, 1);
         let cache = Cache::new(std::sync::Arc::clone(&chunks), limit);
-        Real { cache, chunks, index: vec![0; keys as usize], record: vec![7; RECORD], free_queue }
+        Real { cache, chunks, index: vec![0; keys as usize], record: vec![7; RECORD] }
     }
 }
 
@@ -157,7 +154,7 @@ impl Policy for Real {
         };
         self.index[key as usize] = address;
         self.chunks.touch(address, &epoch::pin());
-        self.free_queue.empty();
+        self.chunks.free_unused();
         false
     }
 }

@@ -12,17 +12,15 @@ use ferric_test_support::{Deadline, eventually};
 use proptest::prelude::*;
 
 use super::*;
-use crate::base::deferred_free::{DeferredFreeQueue, deferred_free_channel};
 use crate::format::address::CACHE;
 use crate::format::record::in_memory::RecordRef;
 use crate::format::record::{self, Header, Kind};
 
 const SPACE: u32 = 3;
 
-fn bed(limit: u64) -> (Arc<Chunks>, Cache, DeferredFreeQueue) {
-    let (deferred_free, free_queue) = deferred_free_channel();
-    let chunks = Chunks::new(limit, 1, deferred_free);
-    (Arc::clone(&chunks), Cache::new(chunks, limit), free_queue)
+fn bed(limit: u64) -> (Arc<Chunks>, Cache) {
+    let chunks = Chunks::new(limit, 1);
+    (Arc::clone(&chunks), Cache::new(chunks, limit))
 }
 
 /// The record of a key in its `version`th state, checksum and padding included.
@@ -58,7 +56,6 @@ struct Model {
     chunks: Arc<Chunks>,
     cache: Cache,
     pins: PinnedKeys,
-    free_queue: DeferredFreeQueue,
     index: HashMap<u32, Slot>,
     limit: u64,
     next_origin: u64,
@@ -67,9 +64,9 @@ struct Model {
 
 impl Model {
     fn new(limit: u64) -> Model {
-        let (chunks, cache, free_queue) = bed(limit);
+        let (chunks, cache) = bed(limit);
         let (index, pins) = Default::default();
-        Model { chunks, cache, pins, free_queue, index, limit, next_origin: 8, largest: 0 }
+        Model { chunks, cache, pins, index, limit, next_origin: 8, largest: 0 }
     }
 
     fn origin(&mut self) -> u64 {
@@ -211,7 +208,7 @@ impl Model {
         let max = self.limit.max(self.largest) + two;
         assert!(self.cache.bytes() <= max, "{} of {max}", self.cache.bytes());
         assert!(self.cache.bytes() <= self.chunks.allocated());
-        self.free_queue.empty();
+        self.chunks.free_unused();
     }
 }
 
@@ -362,7 +359,7 @@ fn work_is_bounded_even_when_everything_has_been_used() {
                     deadline.pause();
                 }
             }
-            model.free_queue.empty();
+            model.chunks.free_unused();
         }
     }
     assert!(model.cache.counts().rounds > 0 && max > 1);
@@ -420,12 +417,12 @@ fn memory_goes_back_when_a_cache_is_dropped() {
     let mut model = Model::new(1 << 24);
     (0..20_000).for_each(|key| model.write(key, 600, false));
     (0..20_000).for_each(|key| model.read(key));
-    let Model { chunks, cache, free_queue, .. } = model;
+    let Model { chunks, cache, .. } = model;
     assert!(chunks.allocated() > 8 << 20);
     drop(cache);
     eventually("the chunks are given back", || {
         epoch::pin().flush();
-        free_queue.empty();
+        chunks.free_unused();
         chunks.allocated() <= 16 * chunks.size() as u64
     });
 }
@@ -436,7 +433,7 @@ fn memory_goes_back_when_a_cache_is_dropped() {
 #[ignore = "slow"]
 fn readers_without_a_lock_never_see_memory_used_again() {
     const KEYS: u32 = 4000;
-    let (chunks, cache, free_queue) = bed(8 << 16);
+    let (chunks, cache) = bed(8 << 16);
     let slots: Vec<AtomicU64> = (0..KEYS).map(|_| AtomicU64::new(0)).collect();
     let (cache, stop, reads) = (Mutex::new(cache), AtomicBool::new(false), AtomicU64::new(0));
     let records: Vec<Vec<u8>> =
@@ -508,7 +505,7 @@ fn readers_without_a_lock_never_see_memory_used_again() {
                 key = key.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
                 insert((key >> 8) % if key & 1 == 0 { 200 } else { KEYS });
             }
-            free_queue.empty();
+            chunks.free_unused();
         }
         stop.store(true, Ordering::Relaxed);
     });

@@ -211,7 +211,7 @@ fn make_core(
     log: Arc<Log>,
     state: State,
 ) -> Result<Core, OpenError> {
-    let chunks = Chunks::new(options.max_memory, options.shards, log.deferred_free.clone());
+    let chunks = Chunks::new(options.max_memory, options.shards);
     let heap = HeapGauge::default();
     let finished = state.finish(options, manifest.shift, &chunks, &heap);
     let Finished { mut shards, next_space, logged_spaces } = finished.map_err(OpenError::Config)?;

@@ -191,6 +191,7 @@ impl Sweeper {
     fn free_retired(&self) {
         (0..3).for_each(|_| crossbeam_epoch::pin().flush());
         self.free_queue.lock().empty();
+        self.core.residency.chunks().free_unused();
     }
 
     /// See [`crate::Engine::set_periodic_task`].

@@ -268,6 +268,7 @@ impl Core {
                     break;
                 }
             }
+            self.residency.chunks().free_unused();
         }
     }
 }
