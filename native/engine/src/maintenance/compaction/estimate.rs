@@ -3,6 +3,9 @@
 use super::statistics::{SegmentInfo, SegmentStats};
 use crate::format::address::Region;
 use crate::format::record::frame::BLOCK;
+use crate::format::record::hint::Hint;
+use crate::format::segment_reader::visit_intact;
+use crate::log::FileLocation;
 
 /// A tombstone is assumed to be no longer than this.
 pub(super) const TOMBSTONE: u64 = 128;
@@ -61,4 +64,26 @@ impl Estimate {
     pub(super) fn garbage(&self) -> u64 {
         self.gain * 1000 / self.size.max(1)
     }
+}
+
+/// The exact bytes of a segment's records; `None` unless it has an intact hint.
+pub(super) fn bytes_by_hint(place: &FileLocation, log_id: u64, known: &SegmentInfo) -> Option<u64> {
+    let hint = Hint::load(&place.file, place.end, log_id, known.start)?;
+    let mut bytes = 0;
+    hint.each(|entry| bytes += entry.header.total_len()).ok()?;
+    Some(bytes)
+}
+
+/// The same from the segment itself; `None` if some records cannot be read.
+pub(super) fn bytes_by_frames(
+    place: &FileLocation,
+    log_id: u64,
+    known: &SegmentInfo,
+) -> Option<u64> {
+    let (mut records, mut bytes) = (0, 0);
+    visit_intact(&*place.file, (log_id, known.start, known.size()), &mut |_, header| {
+        records += 1;
+        bytes += header.total_len();
+    });
+    (records >= known.summary.records).then_some(bytes)
 }

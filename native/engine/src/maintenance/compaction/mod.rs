@@ -52,7 +52,6 @@ use crate::base::probe::mark;
 use crate::base::thread_pool::ThreadPool;
 use crate::format::address::is_in_log;
 use crate::format::record::compressed::Compression;
-use crate::format::record::hint::Hint;
 use crate::log::Files;
 use crate::log::counters::Counters;
 use crate::log::remote_file::{RemoteFile, is_unavailable, stored_len};
@@ -62,7 +61,7 @@ use crate::store::options::Options;
 use control::Halted;
 use decay::Decay;
 use erasure::Suspects;
-use estimate::Estimate;
+use estimate::{Estimate, bytes_by_frames, bytes_by_hint};
 use reader::ReadFailure;
 use round::Round;
 use statistics::{Pinned, SegmentInfo, SegmentStats};
@@ -310,20 +309,22 @@ impl Compactor {
         })
     }
 
-    /// Reads the hints of some log segments to measure their padding, which size classes do not
-    /// show. False if all have been measured.
+    /// Measures the padding of some log segments, which size classes do not show. False if all have
+    /// been measured.
     fn count_records(&mut self, stats: &SegmentStats) -> bool {
         let is_new =
             |it: &&SegmentInfo| is_in_log(it.start) && !stats.record_bytes.contains_key(&it.number);
         for known in stats.known.iter().filter(is_new).take(MAX_HINTS_PER_PLAN) {
             let place = self.core.log.segments.on_disk(known.start);
-            let hint =
-                place.and_then(|at| Hint::load(&at.file, at.end, self.files.log_id, known.start));
-            let mut bytes = 0;
-            let counted =
-                hint.is_some_and(|it| it.each(|entry| bytes += entry.header.total_len()).is_ok());
-            let bytes = if counted { bytes } else { Estimate::max_record_bytes(known) };
+            let hinted = place.as_ref().and_then(|it| bytes_by_hint(it, self.files.log_id, known));
+            // A full disk has no space for hints, and is where the padding is needed most.
+            let bytes = hinted.or_else(|| bytes_by_frames(&place?, self.files.log_id, known));
+            let bytes = bytes.unwrap_or_else(|| Estimate::max_record_bytes(known));
             self.record_bytes.insert(known.number, bytes);
+            if hinted.is_none() {
+                // Reading a whole segment takes long, and this one may already be worth a round.
+                break;
+            }
         }
         self.record_bytes.len() > stats.record_bytes.len()
     }

@@ -149,3 +149,20 @@ fn sparing_compaction_waits_until_most_of_a_segment_is_garbage() {
         assert_eq!(store.round(effort).expect("a round"), is_compacted, "{effort:?}");
     }
 }
+
+#[test]
+fn a_full_disk_gets_back_the_padding_of_segments_that_have_no_hint() {
+    for hinted in [true, false] {
+        let mut store = Store::new();
+        store.hinted = hinted;
+        // Each record is padded to 8 KiB, which is also the bound of its size class.
+        for n in 0..10 {
+            store.put(&[b'k', n], &[n; 5_000]);
+            store.wait_synced();
+        }
+        store.summarise(|_| true);
+        let effort = Effort::Tight { min_garbage: 200, is_blocked: true, horizon: u64::MAX };
+        assert!(!store.round(effort).expect("merge"), "the first plan only measures");
+        assert!(store.round(effort).expect("merge"), "hinted: {hinted}");
+    }
+}
