@@ -198,6 +198,7 @@ pub fn check(
     mark("a damaged store starts");
     assert!(duty != Duty::Refusal, "the start overlooks damage");
     assert_eq!(report.refusal, None, "`check` is wrong, since the store starts");
+    let has_end = files::checkpoint_has_end(&before, copy.plan.segment_bytes);
     // KEYS omits a damaged key whose name is unreadable.
     let mut keys: BTreeSet<Key> = expected.keys().copied().collect();
     keys.extend(process.keys().unwrap_or_default());
@@ -209,7 +210,7 @@ pub fn check(
             }
             // Only a checkpoint shows that the last frame was durable, and so that compaction may
             // have removed the pages which it deleted.
-            Err(_) if duty == Duty::Nothing && files::checkpoints(&before).is_empty() => {}
+            Err(_) if duty == Duty::Nothing && !has_end => {}
             Err(error) => assert!(!passes, "`check` passes a damaged value: {error}"),
         }
     }

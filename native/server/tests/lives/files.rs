@@ -77,6 +77,16 @@ pub fn has_fuzzy_checkpoint(disk: &SimIo) -> bool {
     footer_word(disk, 2) < footer_word(disk, 6)
 }
 
+/// Whether the newest checkpoint shows how far the frames were durable. That of release 0.2.0 may
+/// begin among them, and end in a segment that has no file.
+pub fn checkpoint_has_end(disk: &SimIo, segment_bytes: u64) -> bool {
+    footer_word(disk, 6).is_some_and(|end| {
+        let lacks_file =
+            end % segment_bytes == BLOCK && !exists(disk, &segment_path(end / segment_bytes));
+        !(lacks_file && has_fuzzy_checkpoint(disk))
+    })
+}
+
 pub fn checkpoint_shards(disk: &SimIo) -> Option<u16> {
     footer_word(disk, 11).map(|shards| shards as u16)
 }

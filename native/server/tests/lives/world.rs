@@ -17,9 +17,12 @@ use crate::plan::{Plan, Settings, one_in, pick};
 use crate::process::{BACKUP_DIR, Process};
 use crate::{archive, clock, files};
 
-/// With the first of these faults the engine writes as release 0.3.0 did, and with both as 0.2.0.
-const OLD_FAULTS: [&str; 2] =
-    ["no opening frame", "the durable position enters a segment without a file"];
+/// With the first of these faults the engine writes as release 0.3.0 did, and with all as 0.2.0.
+const OLD_FAULTS: [&str; 3] = [
+    "no opening frame",
+    "the durable position enters a segment without a file",
+    "an empty segment's file is awaited",
+];
 
 /// Switches on the first `count` old faults, and the others off unless they are under test.
 fn set_old_faults(count: usize, tested: Option<&str>) {
@@ -73,7 +76,7 @@ impl World {
         let settings = Settings::draw(rng, &machine.plan, self.shards);
         let lost = if one_in(rng, 6) { rng.usize(1..=2) } else { 0 };
         let unreadable = Unreadable::checkpoints(rng, &machine.disk, lost);
-        let old_faults = if machine.plan.has_old_lives { pick(rng, &[0, 1, 1, 2, 2]) } else { 0 };
+        let old_faults = if machine.plan.has_old_lives { pick(rng, &[0, 1, 1, 3, 3]) } else { 0 };
         log::info!("{old_faults} old faults, {lost} checkpoints lost, {unreadable:?}");
 
         set_old_faults(old_faults, self.fault);
