@@ -24,6 +24,8 @@ pub enum End {
     Expiry,
     /// An oversized segment of garbage after a checkpoint, for the next life to compact.
     Oversized,
+    /// A checkpoint while the log leaves a segment of garbage, and the next one gets no file.
+    Leaving,
     Close,
 }
 
@@ -50,8 +52,8 @@ impl Course {
             Housekeeping
         } else if is_disk_slow && settings.durability == Durability::Quorum && rng.bool() {
             Burst
-        } else if plan.has_old_lives && one_in(rng, 8) {
-            Oversized
+        } else if plan.has_old_lives && one_in(rng, 4) {
+            pick(rng, &[Oversized, Leaving])
         } else {
             pick(rng, &[Start, Actions, Actions, Actions, LongFrame, Garbage, Expiry, Close, Close])
         };
@@ -59,6 +61,7 @@ impl Course {
         let fault = match end {
             // The next segment gets no file.
             Garbage if rng.bool() => Some(Fault::Enospc),
+            Leaving => Some(Fault::Enospc),
             _ => one_in(rng, 4).then(|| pick(rng, &faults)),
         };
         Course {
@@ -68,7 +71,7 @@ impl Course {
                 pick(rng, &[0, 1, 3, 50])
             },
             end,
-            is_interrupted: matches!(end, Start | Burst) || !one_in(rng, 3),
+            is_interrupted: matches!(end, Start | Burst) || end != Leaving && !one_in(rng, 3),
             fault: fault.map(|fault| (fault, pick(rng, &[0, 0, 1, 2, 3, 4, 6, 10]))),
             is_disk_slow,
         }

@@ -184,7 +184,7 @@ impl Life<'_> {
         match course.end {
             // The log takes some writes to notice that its disk is slow.
             End::Burst => (0..9).for_each(|_| _ = self.write(Change::Set) && self.sync()),
-            End::Garbage => self.write_all(&[Change::ExceedSegment, Change::Shrink]),
+            End::Garbage | End::Leaving => self.write_all(&[Change::ExceedSegment, Change::Shrink]),
             End::Oversized => {
                 self.write_all(&[Change::DeleteAll, Change::WholeSegment]);
                 self.sync();
@@ -226,6 +226,7 @@ impl Life<'_> {
                     self.act(action);
                 }
             }
+            End::Leaving => self.act(Action::Checkpoint),
             End::Close => return self.close() && !course.is_interrupted,
         }
         false
