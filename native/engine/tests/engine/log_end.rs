@@ -284,18 +284,22 @@ fn failing_to_create_a_file(io: &SimIo, has_pending_frame: bool) -> Arc<Engine> 
     let engine = Engine::open(options).expect("open");
     put(&engine, b"key", &[1; 100_000]).expect("put");
     checkpoint(&engine).expect("checkpoint");
-    io.on_call(Box::new(|io, number| {
-        let is_committer = std::thread::current().name() == Some("ferric-commit");
-        if is_committer && io.file_names().iter().any(|it| it.ends_with("segment.new")) {
-            io.fail_at(number, Fault::Enospc);
-        }
-    }));
+    refuse_new_segments(io);
     put(&engine, b"key", b"small").expect("put");
     if !has_pending_frame {
         engine.sync_soon();
     }
     await_state(&engine, |_| io.faults_fired() > 0);
     engine
+}
+
+fn refuse_new_segments(io: &SimIo) {
+    io.on_call(Box::new(|io, number| {
+        let is_committer = std::thread::current().name() == Some("ferric-commit");
+        if is_committer && io.file_names().iter().any(|it| it.ends_with("segment.new")) {
+            io.fail_at(number, Fault::Enospc);
+        }
+    }));
 }
 
 #[test]
@@ -320,6 +324,20 @@ fn nothing_waits_for_the_file_of_an_empty_segment() {
     engine.sweep_now();
     put_durably(&engine, b"later", b"value");
     assert_eq!(get(&open(&io.snapshot(), SHARDS), b"later"), Some(b"value".to_vec()));
+}
+
+#[test]
+fn a_store_closes_although_its_closing_frame_gets_no_file() {
+    let _simulation = simulated();
+    let io = SimIo::new();
+    let engine = open(&io, SHARDS);
+    let value = vec![1; (SEGMENT - BLOCK - BLOCK / 2) as usize];
+    put_durably(&engine, b"key", &value);
+    assert_eq!(engine.durable(), SEGMENT);
+    refuse_new_segments(&io);
+    engine.close().expect("close");
+    assert!(io.faults_fired() > 0);
+    assert_eq!(get(&open(&io.snapshot(), SHARDS), b"key"), Some(value));
 }
 
 #[test]

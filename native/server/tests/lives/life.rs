@@ -23,6 +23,8 @@ use crate::plan::{Action, Change, Settings, one_in, pick};
 use crate::process::{Process, outcome};
 use crate::writes::Writes;
 
+/// A fault of release 0.2.0.
+pub const AWAITS_EMPTY_SEGMENT: &str = "an empty segment's file is awaited";
 const UNLIMITED_BYTES: u64 = 1 << 40;
 const MARKER_BYTES: usize = 512;
 
@@ -473,6 +475,8 @@ impl Life<'_> {
 
     /// Returns whether the disk was healthy.
     fn close(&self) -> bool {
+        // With it, the close would never end if the closing frame's segment gets no file.
+        sim::probe::set_broken(AWAITS_EMPTY_SEGMENT, false);
         let closed = self.process.engine().close().map_err(|error| error.to_string());
         self.allow(closed).inspect(|()| self.history.lock().acknowledge_all());
         !self.is_disk_limited && !self.has_disk_failed()

@@ -21,7 +21,7 @@ use crate::{archive, clock, files};
 const OLD_FAULTS: [&str; 3] = [
     "no opening frame",
     "the durable position enters a segment without a file",
-    "an empty segment's file is awaited",
+    life::AWAITS_EMPTY_SEGMENT,
 ];
 
 /// Switches on the first `count` old faults, and the others off unless they are under test.
