@@ -10,6 +10,7 @@ use super::remote::{awaits_compaction, coldest_of_log};
 use super::statistics::{SegmentInfo, SegmentStats};
 use crate::base::sort::{sort_by, sort_by_key};
 use crate::format::address::Region;
+use crate::format::record::frame::BLOCK;
 use crate::store::disk_budget::DEFAULT_GARBAGE_PERMILLE;
 
 /// Limits of one round: its inputs, and the data copied and read, in segment sizes.
@@ -33,6 +34,8 @@ const MIN_FRAGMENTS: usize = 8;
 
 /// With [`Effort::Sparing`], new bases are written once they free this many times their bytes.
 const GARBAGE_PER_BASE_BYTE: u64 = 8;
+/// The padding that the end of a new base can leave in a segment: its header and three frames.
+const MAX_BASE_PADDING: u64 = 4 * BLOCK;
 
 /// The policy that decides which segments are worth a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -211,6 +214,7 @@ fn by_benefit(stats: &SegmentStats, usable: &[SegmentInfo], effort: Effort) -> V
     let mut scored: Vec<(f64, SegmentInfo)> = usable
         .iter()
         .filter(|known| is_gainful(stats, known))
+        .filter(|known| effort.is_manual() || !would_recur(known))
         .map(|known| (utilisation(known), known))
         .filter(|(used, known)| (1.0 - used) * 100.0 >= min_dead(known) as f64)
         .map(|(used, known)| {
@@ -238,6 +242,14 @@ fn is_gainful(stats: &SegmentStats, known: &SegmentInfo) -> bool {
             known.dead_values() > 0 || summary.tombstones > 0 && droppable()
         }
     }
+}
+
+/// Whether the segment's only garbage is padding that new bases may leave again. Two values would
+/// then take turns at being rewritten, for ever.
+fn would_recur(known: &SegmentInfo) -> bool {
+    known.has_chains()
+        && known.dead_values() + known.summary.tombstones == 0
+        && known.size() <= Estimate::max_record_bytes(known) + MAX_BASE_PADDING
 }
 
 /// The live fraction of the segment's size, from 0 to 1.

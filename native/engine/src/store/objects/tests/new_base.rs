@@ -1,9 +1,15 @@
-//! A command that waits for a new base ends, also if that base cannot be written.
+//! A command that waits for a new base ends, also if that base cannot be written. So does
+//! compaction.
+
+use std::collections::BTreeSet;
 
 use ferric_runtime::sim::{self, Simulation};
 
 use super::*;
-use crate::log::{Grant, TIERS};
+use crate::format::record::frame::{self, BLOCK};
+use crate::format::record::total_len;
+use crate::log::{Grant, SegmentState, TIERS};
+use crate::maintenance::compaction::{Compactor, Effort, Goal, Planned};
 
 const NAME: &[u8] = b"key";
 const IMAGE_BYTES: usize = 100_000;
@@ -18,12 +24,16 @@ fn with_compacted_value() -> Store {
     put(&store, NAME, KIND, &image);
     put(&store, b"garbage", 0, &[0; 20_000]);
     put(&store, b"garbage", 0, &[0; 70_000]);
-    let (sender, receiver) = channel();
-    store.engine.compact_now(Box::new(move |outcome| sender.send(outcome).expect("heard")));
-    receiver.receive("the compaction").expect("compacted");
+    compact(&store);
     assert!(store.engine.stats().merged_segments > 0);
     store.get(0, NAME).expect("the value");
     store
+}
+
+fn compact(store: &Store) {
+    let (sender, receiver) = channel();
+    store.engine.compact_now(Box::new(move |outcome| sender.send(outcome).expect("heard")));
+    receiver.receive("the compaction").expect("compacted");
 }
 
 fn put(store: &Store, name: &[u8], kind: u8, value: &[u8]) {
@@ -86,4 +96,36 @@ fn a_new_expiry_is_refused_if_the_value_is_too_damaged_for_a_new_base() {
         }
     }
     assert_eq!(write(&store, &[]), Err(WriteError::Damaged));
+}
+
+#[test]
+fn new_bases_do_not_make_each_other_due_again() {
+    let _simulation = Simulation::start(1);
+    let store = Store::new(1, u64::MAX);
+    // Such an image fills its segment, so the record that lists its parts is alone in the next.
+    let overhead = BLOCK + frame::HEADER + total_len(3, 32);
+    let image = List::of(&[vec![1; ((2 << SHIFT) - overhead) as usize]]).image();
+    for name in [b"one", b"two"] {
+        put(&store, name, KIND, &image);
+        store.get(0, name).expect("the value");
+        store.run(|access| {
+            let key = store.key(access, 0, name);
+            let (meta, delta) = (Meta { kind: KIND, ..Meta::default() }, &*delta(1, b"x"));
+            Ok(access.lock(&key).write(&[Op::Patch { key, meta, delta }])?)
+        });
+    }
+    put(&store, b"end", 0, &image);
+    compact(&store);
+    let segments = &store.core().log.segments;
+    let is_nearly_empty = |state: &SegmentState| {
+        state.summary.is_some_and(|it| it.end - segments.start(state.number) == 2 * BLOCK)
+    };
+    assert!(segments.states().iter().any(is_nearly_empty));
+
+    let options = Store::options(&store.disk, &store.clock, u64::MAX);
+    let (core, files) = (Arc::clone(store.engine.core()), Arc::clone(store.engine.files()));
+    let (copy, costly) = ((u64::MAX, u64::MAX), &BTreeSet::new());
+    let goal = Goal { effort: Effort::Normal, copy, only: None, costly };
+    let planned = Compactor::new(core, files, Arc::default(), &options).plan(&goal);
+    assert!(matches!(planned, Planned::Nothing));
 }
