@@ -187,6 +187,33 @@ fn a_checkpoint_that_ends_in_a_segment_without_a_file_is_used() {
 }
 
 #[test]
+fn a_lost_last_frame_is_noticed_by_a_checkpoint_that_ends_without_a_file() {
+    let _simulation = simulated();
+    let io = SimIo::new();
+    let engine = open(&io, SHARDS);
+    put_durably(&engine, b"first", b"frame");
+    checkpoint(&engine).expect("checkpoint");
+    let mut begin = Vec::new();
+    edit_footer(&io.snapshot(), |words| begin = words[BEGIN..END].to_vec());
+    put_durably(&engine, b"key", b"small");
+    checkpoint(&engine).expect("checkpoint");
+    // The last write came while the checkpoint was taken.
+    let image = io.snapshot();
+    edit_footer(&image, |words| {
+        words[BEGIN..END].copy_from_slice(&begin);
+        words[END] = SEGMENT + BLOCK;
+    });
+    assert_continues(&image);
+
+    let last = disk::frames(&image).pop().expect("a frame");
+    disk::overwrite(&image, &last.file, last.offset, &[0; disk::BLOCK]);
+    let refusal = Engine::open(settings(&image)).err().expect("refused").to_string();
+    assert!(refusal.contains("before the end of the checkpoint"), "{refusal}");
+    let mut tool = tools::Settings::new(Arc::new(image.clone()));
+    assert!(!tools::check(&settings(&image).dir, &mut tool).expect("checked").is_intact());
+}
+
+#[test]
 fn a_checkpoint_that_begins_in_a_segment_without_a_file_hides_no_later_write() {
     let _simulation = simulated();
     assert_continues(&beginning_without_file());

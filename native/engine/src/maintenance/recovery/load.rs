@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::Result as IoResult;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use ferric_io::{OpenMode, is_full, lacks_descriptors};
 
@@ -10,7 +11,7 @@ use super::older_stores::CheckpointRange;
 use super::state::{Parts, State, in_parallel};
 use crate::base::deferred_free::DeferredFree;
 use crate::base::probe::{broken, mark};
-use crate::format::address::{MAX_LOG, POSITION_BITS, disk_record, position};
+use crate::format::address::{MAX_LOG, POSITION_BITS, disk_record, is_in_log, position};
 use crate::format::record::manifest::Manifest;
 use crate::format::record::segments_file::SegmentsFile;
 use crate::keyspace::index::{IndexLoader, Slot};
@@ -45,6 +46,8 @@ pub(crate) struct Source<'a> {
 pub(crate) struct Loaded {
     pub footer: Footer,
     pub state: State,
+    /// The highest address of the log that an entry points to; 0 if there is none.
+    pub newest_record: u64,
 }
 
 /// Why a checkpoint cannot be used.
@@ -85,10 +88,14 @@ pub(crate) fn load(
     let known = KnownSegments::of(inventory, files.shift);
     let slots = footer.sections.iter().fold(0, |sum, it| it.slots.saturating_add(sum));
     let sections = footer.sections.iter().enumerate().collect();
+    let newest_record = AtomicU64::new(0);
     let parts: Result<Vec<Parts>, String> = in_parallel(sections, slots, |(shard, section)| {
         let blocks = SectionReader::new(&*file, *section);
         load_section(shard as u32, blocks, &known, deferred_free, |slots| {
             options.check_can_continue().map_err(|error| error.to_string())?;
+            let addresses = slots.iter().map(|slot| disk_record(slot.address()));
+            let newest = addresses.filter(|address| is_in_log(*address)).max();
+            newest_record.fetch_max(newest.unwrap_or(0), Ordering::Relaxed);
             adopt(slots, &footer, options).map(|()| purpose == Purpose::Start)
         })
     })
@@ -96,7 +103,7 @@ pub(crate) fn load(
     .collect();
     let mut state = State::new(parts.map_err(unusable)?, deferred_free.clone());
     (state.table, state.sequence) = (of.spaces.clone(), of.sequence);
-    Ok(Loaded { footer, state })
+    Ok(Loaded { footer, state, newest_record: newest_record.into_inner() })
 }
 
 /// Takes the checkpoints that were rejected in favor of `used` (0 = none) out of the store. The

@@ -62,6 +62,19 @@ impl CheckpointRange {
     }
 }
 
+/// Verifies that the frames, which stop at `end`, include the newest `record` of a checkpoint. If
+/// that ends in a segment without a file, only its entries show that the last frames were durable.
+pub(super) fn verify_record_reached(
+    inventory: &Inventory,
+    record: Lsn,
+    end: Lsn,
+) -> Result<(), OpenError> {
+    match inventory.log.last() {
+        Some(last) if record >= end => Err(last.corrupt(end, ENDS_BEFORE_CHECKPOINT)),
+        _ => Ok(()),
+    }
+}
+
 fn missing_segment(files: &Files, address: Lsn) -> OpenError {
     let file = files.path_of(address >> files.shift);
     OpenError::Corrupt { file, offset: 0, what: "the segment is missing".into() }

@@ -183,7 +183,7 @@ fn read_end(
     report: Report,
 ) -> Result<Read, OpenError> {
     let Context { segments, deferred_free, .. } = context;
-    let Loaded { footer, mut state } = loaded;
+    let Loaded { footer, mut state, newest_record } = loaded;
     let of = &footer.of;
     let begin = of.mark.position;
     context.options.check_can_continue()?;
@@ -218,6 +218,7 @@ fn read_end(
     chain.committed = chain.committed.max(of.end);
     let range = CheckpointRange { begin: of.mark, end: of.end };
     range.verify_reached(source.files, inventory, chain.end)?;
+    older_stores::verify_record_reached(inventory, newest_record, chain.end)?;
     let kept = behind
         .iter()
         .zip(mappings)
