@@ -64,8 +64,14 @@ defmodule FerricStore.Test.ClusterNodes do
     }
 
     {:ok, node, _} = :peer.start_link(options)
+    process = call(node, System, :pid, [])
+    # The VM outlives the test for a moment, and could write while its directory is being removed.
+    ExUnit.Callbacks.on_exit(fn -> wait_until(fn -> not running?(process) end) end)
     node
   end
+
+  defp running?(process),
+    do: match?({_output, 0}, System.shell("kill -0 #{process}", stderr_to_stdout: true))
 
   @doc false
   @spec open(keyword()) :: true
