@@ -35,7 +35,8 @@ def tool(server: Server, *words: object) -> tuple[int, str]:
 def attach(follower: Process, port: int) -> None:
     client = follower.connect()
     client("REPLICAOF", HOST, port)
-    wait_until("it follows", lambda: client.info("replication")["master_link_status"] == "up")
+    # A follower in a cluster has this field only once its leader has reported the source.
+    wait_until("it follows", lambda: client.info("replication").get("master_link_status") == "up")
 
 
 def expect_read_only(server: Process) -> None:
