@@ -211,6 +211,13 @@ fn a_lost_last_frame_is_noticed_by_a_checkpoint_that_ends_without_a_file() {
     assert!(refusal.contains("before the end of the checkpoint"), "{refusal}");
     let mut tool = tools::Settings::new(Arc::new(image.clone()));
     assert!(!tools::check(&settings(&image).dir, &mut tool).expect("checked").is_intact());
+
+    let dir = PathBuf::from("/saved");
+    let report = tools::salvage(&settings(&image).dir, &dir, &mut tool).expect("salvaged");
+    assert!(!report.found.is_intact(), "the loss is reported");
+    let saved = Engine::open(Options { dir, ..settings(&image) }).expect("the copy opens");
+    assert_eq!(get(&saved, b"first").as_deref(), Some(&b"frame"[..]));
+    assert_eq!(get(&saved, b"key"), None);
 }
 
 #[test]
