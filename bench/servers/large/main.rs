@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use ferric_bench_servers::contender::{Contender, Process, group};
+use ferric_bench_servers::contender::{Contender, Process, group, in_group};
 use ferric_bench_servers::is_selected;
 use ferric_harness::client::Client;
 use ferric_harness::dataset::{KEY_BYTES, Values, key};
@@ -219,14 +219,14 @@ fn run() -> Result<bool, Failure> {
         let mut settings = Settings::new(product, plan.durability, PathBuf::default());
         settings.more.push(("FERRICSTORE_MAX_MEMORY".to_owned(), plan.memory.to_string()));
         let group = group(&options, "ours", plan.memory)?;
-        let start = |dir: &Path| start(settings, dir, group);
+        let start = |dir: &Path| start(settings, dir, group.as_deref());
         right &= measure_server(&plan, start, plan.keys, device, &mut report)?;
     }
     if wanted("kvrocks") {
         let program = Path::new(options.text("kvrocks").ok_or("--kvrocks is missing")?);
         let start = |dir: &Path| {
-            let process = Process::Kvrocks(Kvrocks::start(program, dir, plan.memory)?);
-            Contender::new(process, group(&options, "peer", plan.memory)?)
+            let program = in_group(program, group(&options, "peer", plan.memory)?.as_deref(), dir)?;
+            Contender::new(Process::Kvrocks(Kvrocks::start(&program, dir, plan.memory)?), None)
         };
         right &= measure_server(&plan, start, plan.keys, None, &mut report)?;
     }
@@ -293,9 +293,12 @@ fn redis_keys(plan: &Plan, asked: Option<u64>, report: &mut Report) -> u64 {
     keys
 }
 
-fn start(settings: Settings, dir: &Path, group: Option<PathBuf>) -> Result<Contender, Failure> {
+fn start(mut settings: Settings, dir: &Path, group: Option<&Path>) -> Result<Contender, Failure> {
+    if let Product::Release(script) = &mut settings.product {
+        *script = in_group(script, group, dir)?;
+    }
     let server = Server::start(Settings { data_dir: dir.to_owned(), ..settings })?;
-    Contender::new(Process::Server(Box::new(server)), group)
+    Contender::new(Process::Server(Box::new(server)), None)
 }
 
 /// Loads with MSET, because Kvrocks syncs each command of a pipeline separately.

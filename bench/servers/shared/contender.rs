@@ -1,6 +1,7 @@
 //! A server under a memory limit that includes its page cache.
 
 use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -40,6 +41,20 @@ pub fn group(options: &Options, name: &str, budget: u64) -> Result<Option<PathBu
     Ok(Some(group))
 }
 
+/// A program that runs `program` inside `group`, if there is one, so that it can read its limit
+/// when it starts. Its files are written beside the data directory `dir`.
+pub fn in_group(program: &Path, group: Option<&Path>, dir: &Path) -> Result<PathBuf, Failure> {
+    let Some(group) = group else { return Ok(program.to_owned()) };
+    let script = dir.with_extension("start");
+    // Links, so that no path needs quoting.
+    symlink(group.canonicalize()?, dir.with_extension("start.group"))?;
+    symlink(program.canonicalize()?, dir.with_extension("start.program"))?;
+    let text = r#"echo $$ >"$0.group/cgroup.procs" && exec "$(readlink "$0.program")" "$@""#;
+    fs::write(&script, format!("#!/bin/sh\n{text}\n"))?;
+    fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
+    Ok(script)
+}
+
 /// Starts FerricStore with a memory budget and synced writes.
 pub fn ferricstore(product: Product, dir: &Path, budget: u64) -> Result<Process, Failure> {
     let mut settings = Settings::new(product, Durability::Synced, dir.to_owned());
@@ -48,7 +63,8 @@ pub fn ferricstore(product: Product, dir: &Path, budget: u64) -> Result<Process,
 }
 
 impl Contender {
-    /// The process joins its group once it has started, so the limit is for what data adds.
+    /// The process joins `group` now, so that limit is for what data adds. To limit all of its
+    /// memory, start it [`in_group`] instead.
     pub fn new(process: Process, group: Option<PathBuf>) -> Result<Contender, Failure> {
         let contender = Contender { process, group };
         if let Some(group) = &contender.group {
