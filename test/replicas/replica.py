@@ -3,7 +3,10 @@
 from pathlib import Path
 
 from migration.servers import Source
-from support import HOST, Server, wait_until
+from support import HOST, Server, free_port, wait_until
+
+# The source asks this port for INFO, so it must not be that of somebody's Redis.
+ANNOUNCED_PORT = free_port()
 
 
 class Replica(Source):
@@ -11,7 +14,7 @@ class Replica(Source):
         strict = ["--propagation-error-behavior", "panic", "--enable-debug-command", "yes"]
         # As behind one NAT, only the announced name tells the replicas apart.
         self.name = Path(directory).name
-        strict += ["--replica-announce-ip", self.name, "--replica-announce-port", "6379"]
+        strict += ["--replica-announce-ip", self.name, "--replica-announce-port", ANNOUNCED_PORT]
         super().__init__(directory, program, ["--replicaof", HOST, source.port, *strict, *options])
         self.source = source
 
@@ -20,7 +23,7 @@ class Replica(Source):
         if self.process.poll() is not None:
             raise SystemExit(f"the replica has exited; see {self.log}")
         lines = self.source.client().info("replication").values()
-        own = [it for it in lines if it.startswith(f"addr={self.name}:6379,")]
+        own = [it for it in lines if it.startswith(f"addr={self.name}:{ANNOUNCED_PORT},")]
         return dict(field.split("=") for line in own for field in line.split(","))
 
     def catch_up(self) -> None:
