@@ -3,10 +3,8 @@
 //! Nothing here reports that the link has ended. The bytes are then dropped, and the thread finds
 //! out after its round.
 
-use std::io::Write;
+use std::io::{self, Write};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::families::dump::{Encoding, write_value};
 use ferric_commands::{Fault, Outcome};
@@ -14,12 +12,13 @@ use ferric_engine::{Entry, PageSource};
 use ferric_rdb::encode::Writer;
 use ferric_rdb::payload;
 use ferric_resp::{Encoder, Protocol};
+use ferric_runtime::sync::Mutex;
 use ferric_values::{Kind, registry};
 
 use super::pipe::Pipe;
 use crate::node::standby::{OPTION, values};
 use crate::state::export::LIST_NODE;
-use crate::state::export::queue::{CountingSink, MAX_CHUNK_BYTES};
+use crate::state::export::queue::MAX_CHUNK_BYTES;
 use crate::state::replicas::link::{End, Part};
 
 /// Each flush for a Redis replica waits for a commit of its [limit](super::limit).
@@ -34,6 +33,34 @@ pub(super) struct Output {
     pub db: u16,
     selected: Option<u16>,
     is_in_transaction: bool,
+    /// A longer payload is encoded twice: to learn its length, and to send it.
+    pub max_kept_bytes: u64,
+}
+
+/// The length of a payload, and its bytes unless there are more than `max_bytes`.
+#[derive(Default)]
+struct Measured {
+    len: u64,
+    max_bytes: u64,
+    bytes: Option<Vec<u8>>,
+}
+
+struct MeasuringSink(Arc<Mutex<Measured>>);
+
+impl Write for MeasuringSink {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let measured = &mut *self.0.lock();
+        measured.len += bytes.len() as u64;
+        match &mut measured.bytes {
+            Some(kept) if measured.len <= measured.max_bytes => kept.extend_from_slice(bytes),
+            kept => *kept = None,
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// A number as an argument.
@@ -44,7 +71,15 @@ pub(super) fn number(value: impl ToString) -> Vec<u8> {
 impl Output {
     pub(super) fn new(pipe: Pipe, offset: u64) -> Output {
         let buffer = Encoder::with_buffer(Vec::new(), Protocol::Resp2);
-        Output { pipe, buffer, flushed: offset, db: 0, selected: None, is_in_transaction: false }
+        Output {
+            pipe,
+            buffer,
+            flushed: offset,
+            db: 0,
+            selected: None,
+            is_in_transaction: false,
+            max_kept_bytes: 0,
+        }
     }
 
     pub(super) fn is_for_standby(&self) -> bool {
@@ -152,14 +187,22 @@ impl Output {
                 write_value(&mut writer, entry, pages, encoding)?;
                 writer.end_payload(version).map_err(|error| Fault::from(error.to_string()))
             };
-            let len = Arc::new(AtomicU64::new(0));
-            write(Box::new(CountingSink(Arc::clone(&len))))?;
+            let measured = Measured { len: 0, max_bytes: self.max_kept_bytes, bytes: Some(vec![]) };
+            let measured = Arc::new(Mutex::new(measured));
+            write(Box::new(MeasuringSink(Arc::clone(&measured))))?;
             self.begin(&head, 3);
-            self.long_arg(len.load(Relaxed), |pipe| {
-                if write(Box::new(pipe.clone())).is_err() {
-                    pipe.link.end(End::Restart("a value has lost a page while it was sent".into()));
-                }
-            });
+            let Measured { len, bytes, .. } = std::mem::take(&mut *measured.lock());
+            match bytes {
+                Some(payload) => self.args(&[&payload]),
+                // A follower deletes pages when its leader does, so this can fail after the length
+                // has been sent.
+                None => self.long_arg(len, |pipe| {
+                    if write(Box::new(pipe.clone())).is_err() {
+                        let reason = "a value has lost a page while it was sent";
+                        pipe.link.end(End::Restart(reason.into()));
+                    }
+                }),
+            }
         }
         self.args(&[b"REPLACE", b"ABSTTL"]);
         Ok(())

@@ -2,13 +2,19 @@
 
 use std::sync::Arc;
 
+use ferric_commands::slot::shard_of;
 use ferric_engine::io::sim::SimIo;
+use ferric_engine::{PageError, PageId, PageSource};
 use ferric_resp::Value;
 use ferric_test_support::eventually;
 
+use super::pipe::Pipe;
+use super::translate::Translator;
 use crate::base::progress::Next;
 use crate::node::server::Server;
 use crate::node::session::Session;
+use crate::state::replicas::history::History;
+use crate::state::replicas::link::End;
 use crate::state::replicas::offsets;
 use crate::testing::store::{SEGMENT, command, compact, items, open, text};
 use crate::testing::{Fixture, local_peer, outlive_ttl};
@@ -240,6 +246,68 @@ fn a_value_whose_earlier_state_is_compacted_is_sent_whole() {
     store.write("LINSERT l BEFORE pivot x; SWAPDB 0 1");
     compact(store.server.engine());
     assert_eq!(replica.changes(&mut store), "SWAPDB 0 1; RESTORE l");
+}
+
+/// The pages of a follower whose leader may delete each one as soon as it has been read.
+struct FollowerPages<S> {
+    pages: S,
+    are_deleted: bool,
+    read: Vec<PageId>,
+}
+
+impl<S: PageSource> PageSource for FollowerPages<S> {
+    fn read(&mut self, id: PageId) -> Result<&[u8], PageError> {
+        if self.are_deleted && self.read.contains(&id) {
+            return Err(PageError::Deleted);
+        }
+        self.read.push(id);
+        self.pages.read(id)
+    }
+
+    fn read_ahead(&mut self, _: &mut dyn Iterator<Item = PageId>) {}
+}
+
+/// Sends a list with pages whole, and returns the transaction that the replica has got.
+fn send_paged_list(max_kept_bytes: Option<u64>, are_deleted: bool) -> Result<Vec<u8>, End> {
+    let mut store = source();
+    store.write(&format!("CONFIG SET page-size 1024; RPUSH l {}; RPUSH l x", elements(700)));
+    let engine = store.server.engine();
+    engine.tidy_pages();
+    let list = store.server.with_access(|access| {
+        let key = access.key(0, shard_of(b"l", engine.shards() as u16), b"l");
+        Ok(engine.pin_object(&mut access.acquire(&key)?, &key)?)
+    });
+    let list = list.ok().flatten().expect("an object");
+    // The link's own thread sends nothing to a replica that has not acknowledged its snapshot.
+    let mut replica = Replica::synced(&store);
+    let link = store.server.node.replicas.links().remove(0);
+    let pipe = Pipe::new(&store.server, Arc::clone(&link), engine.hold_log(engine.durable()));
+    let mut translator = Translator::new(pipe, 0, History::default());
+    translator.begin_round(engine);
+    let out = &mut translator.out;
+    out.max_kept_bytes = max_kept_bytes.unwrap_or(out.max_kept_bytes);
+
+    let past = engine.past();
+    let mut pages = FollowerPages { pages: past.pages(), are_deleted, read: Vec::new() };
+    assert!(out.value(b"l", list.entry(), &mut pages).is_ok());
+    assert!(pages.read.len() > 1);
+    out.commit();
+    out.flush();
+    link.ended().map_or(Ok(()), Err)?;
+    replica.receive(&store, |input| input.ends_with(&command("EXEC")));
+    Ok(replica.input)
+}
+
+#[test]
+fn pages_that_are_deleted_once_read_do_not_cost_a_replica_its_snapshot() {
+    let encoded_twice = send_paged_list(Some(0), false);
+    assert!(encoded_twice.as_ref().is_ok_and(|it| it.len() > 70_000));
+    assert!(send_paged_list(None, true) == encoded_twice);
+}
+
+#[test]
+fn a_payload_that_is_too_long_to_keep_and_loses_a_page_ends_the_link() {
+    assert!(matches!(send_paged_list(Some(70_000), true), Err(End::Restart(_))));
 }
 
 #[test]

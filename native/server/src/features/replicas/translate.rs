@@ -35,6 +35,8 @@ use crate::state::scripts::stored::library_name;
 
 /// Remembered values take at most the memory budget divided by this.
 const RECENT_PART: u64 = 32;
+/// The same for the payload that is being sent.
+const PAYLOAD_PART: u64 = 32;
 /// How many keys may be behind, and for how long once the translator has reached the log's end.
 const MAX_STALE_KEYS: usize = 1 << 16;
 const MAX_STALE_MS: u64 = 30_000;
@@ -127,6 +129,7 @@ impl Translator {
     pub(super) fn begin_round(&mut self, engine: &Engine) {
         self.reserved_space = engine.reserved_space();
         self.recent.max_bytes = (engine.max_memory() / RECENT_PART) as usize;
+        self.out.max_kept_bytes = engine.max_memory() / PAYLOAD_PART;
         self.last_replaced = None;
         self.renamed = Some(Vec::new());
     }
