@@ -1,12 +1,16 @@
 """A Redis or Valkey server that follows FerricStore."""
 
+import functools
 from pathlib import Path
 
 from migration.servers import Source
 from support import HOST, Server, free_port, wait_until
 
-# The source asks this port for INFO, so it must not be that of somebody's Redis.
-ANNOUNCED_PORT = free_port()
+
+@functools.cache
+def announced_port() -> int:
+    """The source asks this port for INFO, so it must not be that of somebody's Redis."""
+    return int(free_port())
 
 
 class Replica(Source):
@@ -14,7 +18,7 @@ class Replica(Source):
         strict = ["--propagation-error-behavior", "panic", "--enable-debug-command", "yes"]
         # As behind one NAT, only the announced name tells the replicas apart.
         self.name = Path(directory).name
-        strict += ["--replica-announce-ip", self.name, "--replica-announce-port", ANNOUNCED_PORT]
+        strict += ["--replica-announce-ip", self.name, "--replica-announce-port", announced_port()]
         super().__init__(directory, program, ["--replicaof", HOST, source.port, *strict, *options])
         self.source = source
 
@@ -23,7 +27,7 @@ class Replica(Source):
         if self.process.poll() is not None:
             raise SystemExit(f"the replica has exited; see {self.log}")
         lines = self.source.client().info("replication").values()
-        own = [it for it in lines if it.startswith(f"addr={self.name}:{ANNOUNCED_PORT},")]
+        own = [it for it in lines if it.startswith(f"addr={self.name}:{announced_port()},")]
         return dict(field.split("=") for line in own for field in line.split(","))
 
     def catch_up(self) -> None:
