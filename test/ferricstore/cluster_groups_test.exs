@@ -106,7 +106,7 @@ defmodule FerricStore.ClusterGroupsTest do
     assert {:ok, _output} = cluster(old, ["split", second, "--slots", "8192-16383", "--yes"])
     assert :ok = command(old, ~w(MSET a kept b lost))
     assert :ok = command(old, ~w(ACL SETUSER shop on >word))
-    :peer.stop(old)
+    stop_node(old)
     File.rm_rf!(Path.join(directory, "a@127.0.0.1"))
 
     empty = start_node(directory, "a@127.0.0.1", [nodes.first])
@@ -136,12 +136,12 @@ defmodule FerricStore.ClusterGroupsTest do
     %{old: old, new: new, first: first, second: second, directory: directory} = nodes
     {volume, copy} = {Path.join(directory, "a@127.0.0.1"), Path.join(directory, "copy")}
     assert :ok = command(old, ~w(MSET a old b old))
-    :peer.stop(old)
+    stop_node(old)
     File.cp_r!(volume, copy)
     old = start_serving(directory, first)
     assert {:ok, _output} = cluster(old, ["split", second, "--slots", "8192-16383", "--yes"])
     wait_until(fn -> saved?(new, directory, "b@127.0.0.1") end)
-    Enum.each([old, new], &:peer.stop/1)
+    Enum.each([old, new], &stop_node/1)
     File.rm_rf!(volume)
     File.rename!(copy, volume)
 
@@ -158,14 +158,14 @@ defmodule FerricStore.ClusterGroupsTest do
   test "an emptied node remembers its group while all others are down", nodes do
     %{old: old, new: new, first: first, second: second, directory: directory} = nodes
     assert {:ok, _output} = cluster(old, ["split", second, "--slots", "8192-16383", "--yes"])
-    Enum.each([old, new], &:peer.stop/1)
+    Enum.each([old, new], &stop_node/1)
     options = [reminder_dir: Path.join(directory, "tmp")]
     reminder = Path.join(directory, "tmp/group-of-a@127.0.0.1")
 
     alone = start_serving(directory, first, options)
     assert :ok = command(alone, ~w(SET b alone))
     wait_until(fn -> File.exists?(reminder) end)
-    :peer.stop(alone)
+    stop_node(alone)
     File.rm_rf!(Path.join(directory, "a@127.0.0.1"))
 
     empty = start_serving(directory, first, options)
@@ -216,7 +216,7 @@ defmodule FerricStore.ClusterGroupsTest do
     """
 
     assert {:error, "no progress" <> _} = run(old, code, second: second)
-    :peer.stop(old)
+    stop_node(old)
     old = start_serving(directory, first)
     assert {:ok, output} = cluster(old, ~w(split --trim-rate 0))
     assert output =~ "the trim's rate is now unlimited"
@@ -245,14 +245,14 @@ defmodule FerricStore.ClusterGroupsTest do
        nodes do
     %{old: old, first: first, second: second, directory: directory} = nodes
     fill(old)
-    :peer.stop(nodes.new)
+    stop_node(nodes.new)
     {:ok, members} = call(old, FerricStore.Cluster.Split, :parse_nodes, [[second]])
     split = %{id: 7, slots: "8192-16383", nodes: members, trim_rate: 0, phase: :copying, bytes: 0}
     change(old, {:plan, split})
     change(old, {:move_rate, 1})
     new = start_node(directory, "b@127.0.0.1", [first, second])
     await_incoming(new)
-    :peer.stop(new)
+    stop_node(new)
     assert command(old, ["DBSIZE"]) == 200
 
     assert {:ok, output} = cluster(old, ~w(split --abort))
@@ -276,7 +276,7 @@ defmodule FerricStore.ClusterGroupsTest do
     )
 
     await_incoming(new)
-    :peer.stop(old)
+    stop_node(old)
     assert {:ok, output} = cluster(new, ~w(move --abort))
     assert output =~ "group 0 does not answer, so group 1 gives up the move"
 
@@ -291,7 +291,7 @@ defmodule FerricStore.ClusterGroupsTest do
     %{old: old, new: new, second: second, directory: directory} = nodes
     assert {:ok, _output} = cluster(old, ["split", second, "--slots", "8192-16383", "--yes"])
     assert :ok = command(old, ~w(MSET a lost b kept))
-    :peer.stop(new)
+    stop_node(new)
     File.rm_rf!(Path.join(directory, "b@127.0.0.1"))
 
     empty = start_node(directory, "b@127.0.0.1", [second])
@@ -309,7 +309,7 @@ defmodule FerricStore.ClusterGroupsTest do
     lost = start_node(directory, "c@127.0.0.1", [second, third])
     assert {:ok, _output} = cluster(new, ["split", third, "--slots", "15000-16383", "--yes"])
     assert :ok = command(old, ~w(MSET a lost d kept))
-    :peer.stop(lost)
+    stop_node(lost)
     File.rm_rf!(Path.join(directory, "c@127.0.0.1"))
     File.rename!(Path.join(directory, "backup/group-8192"), Path.join(directory, "c@127.0.0.1"))
 
@@ -334,7 +334,7 @@ defmodule FerricStore.ClusterGroupsTest do
     assert running =~ "group 0 is a@127.0.0.1, which is still running"
     assert command(new, ~w(GET b)) == "original"
 
-    :peer.stop(old)
+    stop_node(old)
     wait_until(fn -> match?([%{leader: nil}, _], call(new, FerricStore.Cluster, :groups, [])) end)
     assert {{:error, down}, _output} = cluster(copy, ["meet", second])
     assert down =~ "add --force"

@@ -72,7 +72,7 @@ defmodule FerricStore.ClusterMovesTest do
     assert output =~ "group 1 is removed; stop b@127.0.0.1"
     assert slots(old) == %{0 => "0-16383"}
     Enum.each([old, new], &assert_has_all_keys/1)
-    :peer.stop(new)
+    stop_node(new)
     assert {:ok, _output} = cluster(old, ~w(strict off))
     assert :ok = command(old, ~w(RENAME key:1 key:0))
   end
@@ -159,7 +159,7 @@ defmodule FerricStore.ClusterMovesTest do
     [own, copy] = for name <- ["b@127.0.0.1", "copy"], do: Path.join(directory, name)
 
     restart = fn node, meanwhile ->
-      :peer.stop(node)
+      stop_node(node)
       meanwhile.()
       start_node(directory, "b@127.0.0.1", [first, second], shards: 13)
     end
@@ -191,7 +191,7 @@ defmodule FerricStore.ClusterMovesTest do
     %{first: first, second: second, directory: directory} = nodes
     add_group(nodes)
     begin_slow_move(nodes)
-    Enum.each([nodes.old, nodes.new], &:peer.stop/1)
+    Enum.each([nodes.old, nodes.new], &stop_node/1)
     old = start_node(directory, "a@127.0.0.1", [first])
     new = start_node(directory, "b@127.0.0.1", [first, second])
     for node <- [old, new], do: call(node, FerricStore.Store, :await, [FerricStore])
@@ -205,7 +205,7 @@ defmodule FerricStore.ClusterMovesTest do
     %{old: old, new: new} = nodes
     add_group(nodes)
     begin_slow_move(nodes)
-    :peer.stop(new)
+    stop_node(new)
     assert {{:error, reason}, _output} = cluster(old, ~w(remove-group 1 --force --yes))
     assert reason =~ "run `FerricStore.Cluster.abort_move/1` first"
     assert {:ok, _output} = cluster(old, ~w(move --abort))

@@ -34,12 +34,12 @@ defmodule FerricStore.ClusterStatusTest do
     assert status(observer) =~ "group 1: zone x has 2 of the 3 voters"
 
     [leader, follower, victim] = roles(nodes)
-    :peer.stop(victim)
+    stop_node(victim)
     degraded? = &match?(%{ready: true, state: "DEGRADED: 2 of 3" <> _, tolerated_failures: 0}, &1)
     wait_until(fn -> degraded?.(second_group(observer)) end)
     wait_until(fn -> status(observer) =~ "run `cluster replace" end)
 
-    Enum.each([leader, follower], &:peer.stop/1)
+    Enum.each([leader, follower], &stop_node/1)
     for it <- listed, do: File.rm_rf!(Path.join(directory, name(it)))
     File.rename!(Path.join(backup, "group-0"), Path.join(directory, "b@127.0.0.1"))
     reason = "belongs to group 1, but has the data of group 0"

@@ -56,6 +56,14 @@ defmodule FerricStore.Test.ClusterNodes do
     node
   end
 
+  @doc "Halts the node's VM. Unlike `:peer.stop/1`, it returns only when that can write no more."
+  @spec stop_node(pid()) :: :ok
+  def stop_node(node) do
+    process = call(node, System, :pid, [])
+    :peer.stop(node)
+    await_exit(process)
+  end
+
   defp start_vm do
     options = %{
       connection: :standard_io,
@@ -66,8 +74,13 @@ defmodule FerricStore.Test.ClusterNodes do
     {:ok, node, _} = :peer.start_link(options)
     process = call(node, System, :pid, [])
     # The VM outlives the test for a moment, and could write while its directory is being removed.
-    ExUnit.Callbacks.on_exit(fn -> wait_until(fn -> not running?(process) end) end)
+    ExUnit.Callbacks.on_exit(fn -> await_exit(process) end)
     node
+  end
+
+  defp await_exit(process) do
+    wait_until(fn -> not running?(process) end)
+    :ok
   end
 
   defp running?(process),
