@@ -1,4 +1,4 @@
-//! Writes the [receipts](crate::node::forward::receipts) of a forwarded round.
+//! Writes the [receipts] of a forwarded round.
 //!
 //! No frame is committed between a write and its receipt. So only short commands share one, and
 //! only until the log wants to commit.

@@ -4,7 +4,7 @@
 //! changes what is admitted, and then reads all copies. With sequentially consistent accesses, one
 //! of them sees the other.
 //!
-//! A drain admits nothing, so its count reaches zero. Beside a [fence](crate::node::fence), other
+//! A drain admits nothing, so its count reaches zero. Beside a fence (`node::fence`), other
 //! clients go on. They alternate between two counts, so that each reaches zero in turn.
 
 use crate::base::striped::Striped;
