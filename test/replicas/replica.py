@@ -9,7 +9,7 @@ from support import HOST, Server, free_port, wait_until
 
 @functools.cache
 def announced_port() -> int:
-    """The source asks this port for INFO, so it must not be that of somebody's Redis."""
+    """The source asks this port for INFO, so no other server may listen on it."""
     return int(free_port())
 
 
