@@ -1,5 +1,7 @@
 //! Clients that are idle, or take too much memory.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use crate::base::clock::steady_ms;
 use crate::base::control::Control;
 use crate::base::progress::Next;
@@ -46,6 +48,26 @@ fn the_largest_client_is_evicted_unless_it_is_no_evict() {
         others[0].id() == gone && others[0].is_closing() && fixture.server.dismiss(0).is_empty()
     );
     assert!(fixture.run("INFO stats").contains("\nevicted_clients:1\r\n"));
+}
+
+#[test]
+fn clients_may_change_their_sizes_while_they_are_ranked_for_eviction() {
+    let mut fixture = Fixture::new();
+    fixture.run("CONFIG SET maxmemory-clients 1gb");
+    let server = &fixture.server;
+    let sessions: Vec<_> =
+        (0..200).map(|port| server.connect(local_peer(port)).expect("accepted")).collect();
+    std::thread::scope(|scope| {
+        let rounds = scope.spawn(|| (0..2_000).all(|_| server.dismiss(0).is_empty()));
+        let mut bytes = 1;
+        while !rounds.is_finished() {
+            for session in &sessions {
+                bytes = bytes * 75 % 65_537;
+                session.client().multi_bytes.store(bytes, Relaxed);
+            }
+        }
+        assert!(rounds.join().expect("no panic"), "a client was evicted below the limit");
+    });
 }
 
 #[test]
