@@ -141,6 +141,10 @@ impl Chunks {
     /// holds no lock, and first frees as much unused memory. Otherwise that would grow as fast as
     /// clients read, for as long as the background thread is delayed.
     pub(super) fn take_sized(self: &Arc<Self>, len: usize) -> Option<Chunk> {
+        // It will be released as a common chunk, and only `take` uses those again.
+        if len == self.size() {
+            return self.take();
+        }
         if self.is_backlogged() {
             return None;
         }
@@ -299,6 +303,15 @@ mod tests {
         assert_eq!(chunks.allocated() as usize, LARGE + COMMON_CHUNKS * chunks.size());
         chunks.free_unused();
         assert_eq!(chunks.allocated() as usize, MAX_SPARE_CHUNKS * chunks.size());
+    }
+
+    #[test]
+    fn the_chunk_of_a_record_that_has_the_common_size_is_used_again() {
+        let chunks = Chunks::new(0, 1);
+        for _ in 0..10 {
+            drop(chunks.take_sized(chunks.size()).expect("memory"));
+        }
+        assert_eq!(chunks.allocated() as usize, chunks.size());
     }
 
     #[test]
