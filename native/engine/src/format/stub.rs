@@ -11,7 +11,7 @@ use crate::format::address::{MERGED, Region};
 use crate::format::record::frame::BLOCK;
 use crate::format::record::hint::{HintHeader, HintWriter, each_record};
 use crate::format::record::segment_header::{self, SegmentHeader};
-use crate::format::record::{Header, Kind, total_len, u32_at, u64_at};
+use crate::format::record::{Header, Kind, u32_at, u64_at};
 use crate::format::spaces::RESERVED;
 
 const MAGIC: u64 = u64::from_le_bytes(*b"FERCREM1");
@@ -138,12 +138,7 @@ impl Contents {
             if is_kept(&record.header) {
                 kept.extend_from_slice(&frames[offset as usize..(offset + len) as usize]);
             }
-            raw_bytes += match record.header.kind {
-                Kind::PutCompressed if record.value.len() >= 4 => {
-                    total_len(record.key.len(), u32_at(record.value, 0) as usize)
-                }
-                _ => len,
-            };
+            raw_bytes += record.raw_len();
         });
         let object_len = found.end - start;
         let is_whole = match HintHeader::decode(old_hint) {

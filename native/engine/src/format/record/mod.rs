@@ -183,6 +183,16 @@ impl<'a> View<'a> {
             value: &record[key_end..],
         })
     }
+
+    /// The record's length without compression, including padding.
+    pub(crate) fn raw_len(&self) -> u64 {
+        match self.header.kind {
+            Kind::PutCompressed if self.value.len() >= 4 => {
+                total_len(self.key.len(), u32_at(self.value, 0) as usize)
+            }
+            _ => self.header.total_len(),
+        }
+    }
 }
 
 /// Little-endian `u32` at `at`. Panics if out of range: for fixed-size headers only.

@@ -75,6 +75,12 @@ enum Body<'a> {
 }
 
 impl<'a> Candidate<'a> {
+    /// Whether a record of `len` bytes is large: memory is mapped for it, and other memory of any
+    /// size may be unmapped.
+    pub(crate) fn is_large(len: usize, chunks: &Chunks) -> bool {
+        Large::is(len, chunks)
+    }
+
     /// `record` is the whole record at `origin`, header and padding included, of a key with `hash`
     /// in the key space generation `space`. A large record is copied here, without a lock.
     ///

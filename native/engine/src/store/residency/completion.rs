@@ -209,10 +209,12 @@ impl Core {
         }
     }
 
-    /// [`ReadHandler::deliver`] of a record for the cache, if it is intact and needs no wait.
+    /// [`ReadHandler::deliver`] of a record for the cache, if it is intact and needs no wait. A
+    /// large record would take too long, however short it is when compressed.
     pub(super) fn try_deliver(&self, cold: &ColdRef, bytes: &[u8]) -> bool {
-        let record = View::read(bytes, cold.address).and_then(|view| in_memory_form(&view, bytes));
-        record.is_ok_and(|record| self.try_cache(cold, &record, false))
+        let Ok(view) = View::read(bytes, cold.address) else { return false };
+        !Candidate::is_large(view.raw_len() as usize, self.residency.chunks())
+            && in_memory_form(&view, bytes).is_ok_and(|it| self.try_cache(cold, &it, false))
     }
 
     /// False if the cache has no memory for the record now, or if its shard is locked and the
@@ -309,4 +311,42 @@ fn repoint(spaces: &mut [Space], moved: Moved) -> bool {
     let slot = space.index.slot(place).moved_to(moved.to);
     space.index.set(place, slot);
     true
+}
+
+#[cfg(test)]
+mod tests {
+    use ferric_io::sim::SimIo;
+
+    use super::*;
+    use crate::engine::Engine;
+    use crate::format::record::checksum;
+    use crate::format::record::compressed::{Compression, Compressor};
+    use crate::store::options::Options;
+
+    #[test]
+    fn a_short_record_that_expands_to_a_large_one_is_left_to_a_fetch_thread() {
+        const ADDRESS: u64 = 4096;
+        let engine = Engine::open(Options::new("/store", Arc::new(SimIo::new()))).expect("open");
+        let is_delivered = |raw_len| {
+            let mut compressor = Compressor::new(Compression::Lz4).expect("a compressor");
+            let value = compressor.compress(&vec![b'x'; raw_len]).expect("compressible");
+            let header = Header {
+                key_len: 0,
+                value_len: value.len() as u32,
+                space: 0,
+                sequence: 1,
+                kind: Kind::PutCompressed,
+                tag: 0,
+                expiry_ms: 0,
+            };
+            let mut record = [&header.encode(), value].concat();
+            let sum = checksum(ADDRESS, &record);
+            record[..4].copy_from_slice(&sum.to_le_bytes());
+            let (len, to) = (record.len() as u32, Destination::Cache);
+            let cold = ColdRef { address: ADDRESS, len, shard: 0, space: 0, hash: 0, to };
+            engine.core().try_deliver(&cold, &record)
+        };
+        assert!(is_delivered(15 << 10));
+        assert!(!is_delivered(1 << 20));
+    }
 }
