@@ -193,7 +193,10 @@ impl Output {
             self.begin(&head, 3);
             let Measured { len, bytes, .. } = std::mem::take(&mut *measured.lock());
             match bytes {
-                Some(payload) => self.args(&[&payload]),
+                Some(payload) => {
+                    let link = Arc::clone(&self.pipe.link);
+                    link.with_payload(payload.len(), || self.args(&[&payload]));
+                }
                 // A follower deletes pages when its leader does, so this can fail after the length
                 // has been sent.
                 None => self.long_arg(len, |pipe| {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ferric_commands::slot::shard_of;
 use ferric_engine::io::sim::SimIo;
-use ferric_engine::{PageError, PageId, PageSource};
+use ferric_engine::{PageError, PageId, PageSource, PinnedObject};
 use ferric_resp::Value;
 use ferric_test_support::eventually;
 
@@ -267,10 +267,9 @@ impl<S: PageSource> PageSource for FollowerPages<S> {
     fn read_ahead(&mut self, _: &mut dyn Iterator<Item = PageId>) {}
 }
 
-/// Sends a list with pages whole, and returns the transaction that the replica has got.
-fn send_paged_list(max_kept_bytes: Option<u64>, are_deleted: bool) -> Result<Vec<u8>, End> {
-    let mut store = source();
-    store.write(&format!("CONFIG SET page-size 1024; RPUSH l {}; RPUSH l x", elements(700)));
+/// A list with pages, a replica that has it, and a translator for that replica's link.
+fn paged_list(store: &mut Store, len: usize) -> (PinnedObject, Replica, Translator) {
+    store.write(&format!("CONFIG SET page-size 1024; RPUSH l {}; RPUSH l x", elements(len)));
     let engine = store.server.engine();
     engine.tidy_pages();
     let list = store.server.with_access(|access| {
@@ -279,21 +278,28 @@ fn send_paged_list(max_kept_bytes: Option<u64>, are_deleted: bool) -> Result<Vec
     });
     let list = list.ok().flatten().expect("an object");
     // The link's own thread sends nothing to a replica that has not acknowledged its snapshot.
-    let mut replica = Replica::synced(&store);
+    let replica = Replica::synced(store);
     let link = store.server.node.replicas.links().remove(0);
-    let pipe = Pipe::new(&store.server, Arc::clone(&link), engine.hold_log(engine.durable()));
+    let pipe = Pipe::new(&store.server, link, engine.hold_log(engine.durable()));
     let mut translator = Translator::new(pipe, 0, History::default());
     translator.begin_round(engine);
+    (list, replica, translator)
+}
+
+/// Sends a list with pages whole, and returns the transaction that the replica has got.
+fn send_paged_list(max_kept_bytes: Option<u64>, are_deleted: bool) -> Result<Vec<u8>, End> {
+    let mut store = source();
+    let (list, mut replica, mut translator) = paged_list(&mut store, 700);
     let out = &mut translator.out;
     out.max_kept_bytes = max_kept_bytes.unwrap_or(out.max_kept_bytes);
 
-    let past = engine.past();
+    let past = store.server.engine().past();
     let mut pages = FollowerPages { pages: past.pages(), are_deleted, read: Vec::new() };
     assert!(out.value(b"l", list.entry(), &mut pages).is_ok());
     assert!(pages.read.len() > 1);
     out.commit();
     out.flush();
-    link.ended().map_or(Ok(()), Err)?;
+    out.pipe.link.ended().map_or(Ok(()), Err)?;
     replica.receive(&store, |input| input.ends_with(&command("EXEC")));
     Ok(replica.input)
 }
@@ -308,6 +314,24 @@ fn pages_that_are_deleted_once_read_do_not_cost_a_replica_its_snapshot() {
 #[test]
 fn a_payload_that_is_too_long_to_keep_and_loses_a_page_ends_the_link() {
     assert!(matches!(send_paged_list(Some(70_000), true), Err(End::Restart(_))));
+}
+
+#[test]
+fn a_payload_counts_as_memory_while_it_waits_for_its_replica() {
+    // More than a link takes before its replica reads.
+    const BYTES: u64 = 3_000_000;
+    let mut store = source();
+    let (list, _replica, translator) = paged_list(&mut store, BYTES as usize / 100);
+    let (mut out, engine) = (translator.out, Arc::clone(store.server.engine()));
+    out.max_kept_bytes = 2 * BYTES;
+    let link = Arc::clone(&out.pipe.link);
+    let sender = ferric_runtime::thread::spawn(move || {
+        out.value(b"l", list.entry(), &mut engine.past().pages()).is_ok()
+    });
+    eventually("it is counted", || store.server.node.replicas.memory_bytes() > BYTES);
+    link.end(End::Closed("the test has ended".into()));
+    assert!(sender.join().expect("joined"));
+    assert!(link.memory_bytes() < BYTES);
 }
 
 #[test]

@@ -85,6 +85,8 @@ struct State {
     heard_ms: u64,
     /// The memory of the export, and later of the translator.
     thread_bytes: u64,
+    /// The memory of the value that is being sent whole.
+    payload_bytes: u64,
 }
 
 /// A session's end of a link.
@@ -169,6 +171,7 @@ impl Link {
             reached: Milestone { offset, address, current_ms: steady_ms() },
             heard_ms: steady_ms(),
             thread_bytes: 0,
+            payload_bytes: 0,
         });
         Arc::new(Link { id, plan, max_backlog_bytes, state, changed: Condvar::default() })
     }
@@ -217,9 +220,18 @@ impl Link {
         self.state.lock().thread_bytes = bytes;
     }
 
-    pub(super) fn memory_bytes(&self) -> u64 {
+    /// Counts `bytes` of memory while `send` runs, which takes as long as the replica needs.
+    pub fn with_payload(&self, bytes: usize, send: impl FnOnce()) {
+        self.state.lock().payload_bytes = bytes as u64;
+        send();
+        self.state.lock().payload_bytes = 0;
+    }
+
+    /// The memory of its buffers and its thread.
+    pub fn memory_bytes(&self) -> u64 {
         let state = self.state.lock();
-        state.thread_bytes + (state.backlog.capacity() + state.preamble.capacity()) as u64
+        let buffers = state.backlog.capacity() + state.preamble.capacity();
+        state.thread_bytes + state.payload_bytes + buffers as u64
     }
 
     pub fn ended(&self) -> Option<End> {
