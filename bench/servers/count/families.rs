@@ -9,6 +9,9 @@ use crate::instructions::ProfiledServer;
 
 const PIPELINES: u32 = 10;
 const DEPTH: u32 = 16;
+/// Spreads the requests' numbers over all cursors of a scan. Cursors that lie close together meet
+/// the same few keys, whose number depends on the hash seed.
+const STRIDE: u32 = 6_066_317;
 
 const DATA: &str = "
     for n = 1, 2000 do
@@ -85,7 +88,7 @@ pub fn observe(server: &mut ProfiledServer) -> Result<Vec<Count>, Failure> {
 fn send_pipeline(client: &mut Client, request: &str, number: u32) -> Result<(), Failure> {
     let words: Vec<_> = (0..100).map(|word| format!("element:{word:08}")).collect();
     let request = request.replace("...", &words.join(" "));
-    let numbers = (number * DEPTH..(number + 1) * DEPTH).map(|it| (it * 7919).to_string());
+    let numbers = (number * DEPTH..(number + 1) * DEPTH).map(|it| (it * STRIDE).to_string());
     let requests: Vec<_> = numbers.map(|number| request.replace('#', &number)).collect();
     let commands = requests.iter().flat_map(|request| request.split("; "));
     exchange(client, &commands.map(|command| command.split(' ').collect()).collect::<Vec<_>>())
