@@ -57,7 +57,7 @@ fn clients_may_change_their_sizes_while_they_are_ranked_for_eviction() {
     let server = &fixture.server;
     let sessions: Vec<_> =
         (0..200).map(|port| server.connect(local_peer(port)).expect("accepted")).collect();
-    std::thread::scope(|scope| {
+    ferric_runtime::thread::scope(|scope| {
         let rounds = scope.spawn(|| (0..2_000).all(|_| server.dismiss(0).is_empty()));
         let mut bytes = 1;
         while !rounds.is_finished() {
