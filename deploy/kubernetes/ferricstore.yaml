@@ -128,7 +128,7 @@ spec:
               app.kubernetes.io/instance: "ferricstore"
       containers:
         - name: ferricstore
-          image: "ferricstore:0.5.0"
+          image: "ferricstore:0.6.0"
           imagePullPolicy: IfNotPresent
           args:
             - start

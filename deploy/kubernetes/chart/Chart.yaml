@@ -1,5 +1,5 @@
 apiVersion: v2
 name: ferricstore
 description: A durable, Redis-compatible data store, as one node or a cluster
-version: 0.5.0
-appVersion: 0.5.0
+version: 0.6.0
+appVersion: 0.6.0
