@@ -5,21 +5,33 @@ import { posix } from "node:path";
 import { slug } from "github-slugger";
 import { brokenAnchors, sourceLinks } from "./links.js";
 
-// The sections and links of the manual's index, each page under its own title.
+// The sections and links of the manual's index. A page has its own title, and a part of a page the
+// text of its link.
 const sidebar = readFileSync("docs/README.md", "utf8")
   .split(/^## /m)
   .slice(1)
   .map((section) => ({
     text: section.split("\n")[0],
     collapsed: true,
-    items: [...section.matchAll(/\]\((.+?\.md)\)/g)].map(([, link]) => {
+    items: [...section.matchAll(/\[(.+?)\]\((.+?\.md)(#.+?)?\)/g)].map(([, text, link, anchor]) => {
       const page = posix.join("docs", link);
+      if (anchor) return { text: text[0].toUpperCase() + text.slice(1), link: `/${page}${anchor}` };
       return { text: readFileSync(page, "utf8").match(/^# (.+)/m)[1], link: `/${page}` };
     }),
   }));
 
+const wholePages = sidebar.flatMap(({ items }) => items).filter(({ link }) => !link.includes("#"));
+
+// VitePress would place a page at its first link, even if that leads to only a part of it.
+function addNeighbors({ relativePath, frontmatter }) {
+  const index = wholePages.findIndex(({ link }) => link === `/${relativePath}`);
+  if (index < 0) return;
+  frontmatter.prev = wholePages[index - 1] ?? false;
+  frontmatter.next = wholePages[index + 1] ?? false;
+}
+
 function unlistedPages({ pages }) {
-  const listed = sidebar.flatMap(({ items }) => items.map(({ link }) => link.slice(1)));
+  const listed = wholePages.map(({ link }) => link.slice(1));
   return pages
     .filter((page) => page.startsWith("docs/") && ![...listed, "docs/README.md"].includes(page))
     .map((page) => `docs/README.md does not list ${page}`);
@@ -51,6 +63,7 @@ export default {
       { text: "Contents", link: "/docs/README" },
       { text: "Checklist", link: "/docs/operations/checklist" },
       { text: "Failures", link: "/docs/operations/failures" },
+      { text: "Restore", link: "/docs/operations/restore" },
       { text: "Errors", link: "/docs/reference/errors" },
     ],
     search: {
@@ -66,6 +79,7 @@ export default {
   },
   // The search index is one chunk, which only a search loads.
   vite: { build: { chunkSizeWarningLimit: 2000 } },
+  transformPageData: addNeighbors,
   buildEnd(site) {
     const problems = [...unlistedPages(site), ...brokenAnchors(site)];
     if (problems.length > 0) throw new Error(problems.join("\n"));

@@ -22,13 +22,15 @@ export function sourceLinks(markdown) {
   });
 }
 
-export function* brokenAnchors({ pages, outDir }) {
+export function* brokenAnchors({ pages, outDir, site }) {
   const built = pages.map((page) => page.replace(/md$/, "html"));
   const html = new Map(built.map((page) => [page, readFileSync(`${outDir}/${page}`, "utf8")]));
   let checked = 0;
   for (const [page, text] of html) {
     for (const [, link, anchor] of text.matchAll(/href="([^":#]*)#([^"]+)"/g)) {
-      const target = html.get(link ? posix.join(page, "..", link) : page);
+      const relative = link ? posix.join(page, "..", link) : page;
+      // The sidebar's links are absolute.
+      const target = html.get(link.startsWith("/") ? link.slice(site.base.length) : relative);
       if (!target?.includes(` id="${decodeURIComponent(anchor)}"`)) {
         yield `${page}: there is no heading ${link}#${anchor}`;
       }

@@ -18,8 +18,8 @@ PAGES = Path(__file__).parents[2] / "docs/reference"
 MARKER = "<!-- The rest is written by `scripts/check references --write`. -->\n"
 # Where the manual explains each of our commands, by its name without the prefix.
 GUIDES = {
-    "archive": "[Archive](../operations/object-storage.md#archive)",
-    "backup": "[Backup and restore](../operations/backup.md)",
+    "archive": "[Archive](../operations/archive.md)",
+    "backup": "[Backups](../operations/backup.md)",
     "changes": "[Change feed](../guides/change-feed.md#reading)",
     "checkpoint": "[Storage](../operations/storage.md#compaction-and-checkpoints)",
     "consumer": "[Change feed](../guides/change-feed.md#named-consumers)",
@@ -32,7 +32,7 @@ GUIDES = {
     "merge": "[Storage](../operations/storage.md#compaction-and-checkpoints)",
     "once": "[Safe retries](../guides/retries.md)",
     "replay": "[Tools](tools.md#replaying-an-append-only-file)",
-    "takeover": "[Object storage](../operations/object-storage.md#copies-and-taking-over)",
+    "takeover": "[Who owns a bucket](../operations/copies.md#who-owns-a-bucket)",
     "token": "[Security](../operations/security.md#tokens)",
 }
 FORBIDDEN_IN = {"no_multi": "transactions", "noscript": "scripts"}

@@ -9,6 +9,7 @@ import tempfile
 import cluster
 import embedding
 import getting_started
+import restores
 import single_server
 from machines import CHECKOUT, Network
 from pages import Page
@@ -24,6 +25,7 @@ SCENARIOS = (
     getting_started.elixir,
     embedding.guide,
     single_server.backup,
+    single_server.some_keys,
     single_server.damage,
     single_server.object_storage,
     single_server.trial_restore,
@@ -32,6 +34,8 @@ SCENARIOS = (
     single_server.troubleshooting,
     cluster.runbook,
     cluster.sharding,
+    restores.restore_cluster,
+    restores.restore_groups,
     cluster.version,
     cluster.rollback,
     cluster.upgrade,

@@ -2,7 +2,6 @@
 
 import pathlib
 import re
-import shutil
 
 from machines import PREVIOUS_RELEASE, RELEASE, Network
 from pages import Page
@@ -87,7 +86,6 @@ def runbook(network: Network, pages: dict[str, Page]) -> None:
     expect_service(nodes)
 
     add_and_remove(page, nodes[0], Node(network, pages))
-    restore_backup(page, nodes)
     recover_majority(page, nodes)
 
 
@@ -99,18 +97,6 @@ def add_and_remove(page: Page, member: Node, new: Node) -> None:
     member.shell.run(*page.section("Remove a node"))
     new.stop()
     member.shell.poll(f"bin/ferricstore cluster status >/tmp/out && ! grep {new.name} /tmp/out")
-
-
-def restore_backup(page: Page, nodes: list[Node]) -> None:
-    leader, target = nodes[:2]
-    leader.lead()
-    leader.shell.run("redis-cli -e FERRICSTORE.BACKUP /backups/monday", "redis-cli -e DEL day")
-    for node in nodes:
-        node.erase()
-    shutil.copytree(leader.machine.root / "backups/monday", target.machine.root / "backups/monday")
-    target.shell.run(*page.section("Restore a backup"))
-    start_all(nodes)
-    expect_service(nodes)
 
 
 def recover_majority(page: Page, nodes: list[Node]) -> None:

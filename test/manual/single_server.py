@@ -27,10 +27,24 @@ def backup(network: Network, pages: dict[str, Page]) -> None:
     shell.run("redis-cli -e SET day tuesday", "bin/ferricstore check /tmp/backups/monday")
     server.interrupt()
 
-    *restore, start = page.section("Restore")
-    server.run(*restore)
+    fetch = pages["restore"].section("Get the data from a backup")
+    substitute(fetch, "elsewhere:", "/tmp")
+    *replace, start, _takeover = pages["restore"].section("Start a single server")
+    server.run(*fetch, *replace)
     server.serve(start)
     shell.expect("redis-cli GET day", '"monday"')
+
+
+def some_keys(network: Network, pages: dict[str, Page]) -> None:
+    production, shell = terminals(network)
+    second = network.machines[0].terminal()
+    production.serve()
+    shell.run("redis-cli -e MSET cart:7 a cart:8 b", "redis-cli -e FERRICSTORE.BACKUP /restored")
+    shell.run("redis-cli -e DEL cart:7", "redis-cli -e MSET cart:8 wrong cart:9 later")
+    start, migrate = pages["restore"].section("Get back some keys")
+    second.serve(start)
+    shell.run(migrate)
+    shell.expect("redis-cli MGET cart:7 cart:8 cart:9", '1) "a"\n2) "b"\n3) "later"')
 
 
 def search(network: Network, pages: dict[str, Page]) -> None:
@@ -79,36 +93,42 @@ def damage(network: Network, pages: dict[str, Page]) -> None:
 
 
 def object_storage(network: Network, pages: dict[str, Page]) -> None:
-    page = pages["object-storage"]
-    substitute(page.examples, "s3://bucket/shop", BUCKET)
+    [start_archive] = pages["archive"].section("Archive")
+    listing, *restores = pages["restore"].section("Get the data from the archive")
+    *tier_settings, start_tier = pages["cloud-tier"].section("Cloud tier")
+    substitute([start_archive, listing, *restores, *tier_settings], "s3://bucket/shop", BUCKET)
     server, shell = terminals(network)
-    server.serve(*page.section("Archive"))
+    server.serve(start_archive)
     shell.run("redis-cli -e SET state first", "redis-cli -e FERRICSTORE.ARCHIVE SNAPSHOT")
     # `--to` takes whole seconds, so one has to begin between the two writes.
     second = int(shell.run("date +%s")) + 1
     shell.poll(f'[ "$(date +%s)" -gt {second} ]')
-    substitute(page.examples, "2026-11-20 14:30", shell.run(f"date -d @{second} '+%F %T'"))
+    substitute(restores, "2026-11-20 14:30", shell.run(f"date -d @{second} '+%F %T'"))
     for command in ("SET state second", "FLUSHALL", "SET state third"):
         shell.run(f"redis-cli -e {command}")
     server.interrupt()
 
-    listing, *restores = page.section("Restore")
     shell.expect(listing, "the owner's")
     for restore, state in zip(restores, ("third", "first", "second"), strict=True):
-        shell.run("rm -rf /data.new", restore)
-        server.serve("bin/ferricstore start --data-dir /data.new")
+        shell.run("rm -rf /restored", restore)
+        server.serve("bin/ferricstore start --data-dir /restored")
         shell.expect("redis-cli GET state", state)
         server.interrupt()
 
-    server.serve(f"bin/ferricstore start --data-dir /data.new --archive {BUCKET}")
-    shell.poll("redis-cli INFO | grep archive_role:copy")
-    shell.run(*page.section("Copies and taking over"))
-    shell.poll("redis-cli INFO | grep archive_role:owner")
-    server.interrupt()
+    *replace, start, takeover = pages["restore"].section("Start a single server")
+    server.run(*replace, f"export FERRICSTORE_ARCHIVE={BUCKET}")
+    # The previous owner is then a copy, and reverses the takeover.
+    previous = "bin/ferricstore start --data-dir /data.old"
+    [reversal] = pages["copies"].section("Who owns a bucket")
+    for start_copy, take_over in ((start, takeover), (previous, reversal)):
+        server.serve(start_copy)
+        shell.poll("redis-cli INFO | grep archive_role:copy")
+        shell.run(take_over)
+        shell.poll("redis-cli INFO | grep archive_role:owner")
+        server.interrupt()
 
-    *settings, start = page.section("Cloud tier")
-    server.run(f"rm -r /data/* {BUCKET}", *settings)
-    server.serve(start)
+    server.run(f"rm -r /data/* {BUCKET}", "unset FERRICSTORE_ARCHIVE", *tier_settings)
+    server.serve(start_tier)
     shell.poll("redis-cli INFO | grep cloud_tier_state:ok")
 
 
