@@ -12,6 +12,16 @@ groups:
             Check that the process is running and its health port is reachable. If it has exited,
             the end of its log gives the reason.
 
+      - alert: FerricStoreStuck
+        # A supervisor may restart the server soon after, and the cause still has to be reported.
+        expr: max_over_time(ferricstore_stuck[15m]) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: A command, lock or thread has stopped making progress.
+          description: >-
+            The log and GET /health/live say what waits for what. Restart the server if its
+            supervisor has not, and report those lines as a bug.
+
       - alert: FerricStoreNotServing
         expr: ferricstore_up == 0
         for: 5m

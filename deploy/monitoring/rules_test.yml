@@ -17,6 +17,17 @@ tests:
           - { labels: '{alertname="FerricStoreUnreachable", instance="gone"}', value: 1 }
           - { labels: '{alertname="FerricStoreNotServing", instance="failed"}', value: 1 }
 
+  - name: a stuck server alerts although it has been restarted since
+    interval: 1m
+    input_series:
+      - { series: 'ferricstore_stuck{instance="restarted"}', values: 0x14 1 0x4 }
+      - { series: 'ferricstore_stuck{instance="well"}', values: 0x20 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="FerricStoreStuck", instance="restarted"}', value: 1 }
+
   - name: a value over the budget alerts although it is in memory only now and then
     interval: 1m
     input_series:

@@ -4,7 +4,7 @@ defmodule FerricStore.HTTP do
 
   | Path | Answer |
   |---|---|
-  | `GET /health/live` | 200 as long as the process runs |
+  | `GET /health/live` | 200 unless the process is stuck |
   | `GET /health/ready` | 200, which also says when the disk is full; 503 with the reason while recovering or stopping, during a full sync, or after the log has failed |
   | `GET /health/leader` | 200 on the node of a cluster that leads, and on a server by itself; else 503 |
   | `GET /metrics` | the store's figures in Prometheus's text format |

@@ -319,6 +319,14 @@ defmodule FerricStore.Native do
   @spec configure_threads(0..1024) :: pos_integer()
   defnif configure_threads(wanted)
 
+  @doc "Starts the watchdog, or changes its timeout. 0 turns it off."
+  @spec configure_watchdog(non_neg_integer()) :: {:ok, :ok} | {:error, String.t()}
+  defnif configure_watchdog(timeout_s)
+
+  @doc "What the threads of a stuck process are doing, and how long that has been known."
+  @spec watchdog_alarm() :: %{age_ms: non_neg_integer(), threads: [String.t()]} | nil
+  defnif watchdog_alarm()
+
   @doc "The table of our own errors, and Redis's codes for a server that is unavailable."
   @spec own_errors() :: {[FerricStore.Error.Table.row()], [String.t()]}
   defnif own_errors()

@@ -13,6 +13,8 @@ defmodule FerricStore.Signals do
 
   # Milliseconds.
   @pause 10
+  # A stuck store cannot close, but it may still sync its log within this time.
+  @stuck_stop_ms 3_000
 
   @doc "Starts handling signals."
   @spec start_link(term()) :: GenServer.on_start()
@@ -48,6 +50,7 @@ defmodule FerricStore.Signals do
     if store = Store.whereis(FerricStore), do: Process.monitor(store)
     :persistent_term.put({__MODULE__, :stopping}, true)
     Logger.notice("#{name} received - shutting down")
+    Process.send_after(self(), :check_stuck, @stuck_stop_ms)
     Store.Operation.act_as("(unknown)", "signal:0")
     Store.Operation.started("shutdown", [name])
     {:noreply, :stopping, {:continue, :stop}}
@@ -56,6 +59,20 @@ defmodule FerricStore.Signals do
   # It stops already.
   def handle_info({:ferric_signal, _name}, :stopping), do: {:noreply, :stopping}
   def handle_info(:stop, :stopping), do: {:noreply, :stopping, {:continue, :stop}}
+
+  def handle_info(:check_stuck, :stopping) do
+    if FerricStore.Watchdog.needs_restart() do
+      Logger.error(
+        "a stuck server cannot close its store. The next start recovers as after a crash"
+      )
+
+      Logger.flush()
+      System.halt(1)
+    end
+
+    Process.send_after(self(), :check_stuck, @stuck_stop_ms)
+    {:noreply, :stopping}
+  end
 
   # Its supervisor has given up waiting, and the exit status must not report a graceful shutdown.
   def handle_info({:DOWN, _monitor, :process, _store, :killed}, :stopping) do

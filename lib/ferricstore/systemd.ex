@@ -4,6 +4,8 @@ defmodule FerricStore.Systemd do
 
   Recovery and the wait for a new cluster's other nodes have no upper bound. So this process keeps
   extending the start timeout until `ready/0` is called. A virtual machine that hangs times out.
+
+  It also tells systemd when the server is stuck, which then restarts it.
   """
 
   use GenServer
@@ -13,8 +15,9 @@ defmodule FerricStore.Systemd do
   @extension_us 90_000_000
 
   @doc """
-  Starts reporting. Options: `:socket`, the value of `NOTIFY_SOCKET`, and `:status`, a function that
-  says what the start is waiting for.
+  Starts reporting. Options: `:socket`, the value of `NOTIFY_SOCKET`, `:status`, a function that
+  says what the start is waiting for, and `:stuck`, which defaults to
+  `FerricStore.Watchdog.needs_restart/0`.
   """
   @spec start_link(keyword()) :: GenServer.on_start()
   def start_link(options), do: GenServer.start_link(__MODULE__, options, name: __MODULE__)
@@ -26,7 +29,9 @@ defmodule FerricStore.Systemd do
   @impl GenServer
   def init(options) do
     send(self(), :extend)
-    {:ok, %{socket: options[:socket], status: options[:status], ready?: false}}
+    Process.send_after(self(), :check, @interval_ms)
+    stuck = Keyword.get(options, :stuck, &FerricStore.Watchdog.needs_restart/0)
+    {:ok, %{socket: options[:socket], status: options[:status], stuck: stuck, ready?: false}}
   end
 
   @impl GenServer
@@ -45,6 +50,15 @@ defmodule FerricStore.Systemd do
     # A failure is logged once, when the server is ready.
     notify(state.socket, "EXTEND_TIMEOUT_USEC=#{@extension_us}\nSTATUS=#{state.status.()}")
     Process.send_after(self(), :extend, @interval_ms)
+    {:noreply, state}
+  end
+
+  def handle_info(:check, state) do
+    if state.stuck.() do
+      notify(state.socket, "WATCHDOG=trigger\nSTATUS=Stuck")
+    end
+
+    Process.send_after(self(), :check, @interval_ms)
     {:noreply, state}
   end
 

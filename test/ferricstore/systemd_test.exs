@@ -20,4 +20,16 @@ defmodule FerricStore.SystemdTest do
     :sys.get_state(Systemd)
     assert :gen_udp.recv(manager, 0, 0) == {:error, :timeout}
   end
+
+  test "a stuck server asks to be restarted" do
+    name = "ferricstore-test-#{System.pid()}-stuck"
+    {:ok, manager} = :gen_udp.open(0, [:binary, ifaddr: {:local, <<0>> <> name}, active: false])
+    options = [socket: "@" <> name, status: fn -> "Waiting" end, stuck: fn -> "stuck: why" end]
+    start_supervised!({Systemd, options})
+    send(Systemd, :check)
+    next = fn -> with {:ok, {_, _, text}} <- :gen_udp.recv(manager, 0, max_wait()), do: text end
+
+    assert Enum.find(Stream.repeatedly(next), &(not match?("EXTEND" <> _, &1))) ==
+             "WATCHDOG=trigger\nSTATUS=Stuck"
+  end
 end

@@ -137,6 +137,7 @@ settings:
   TRACE_RATIO: ""
   SCRIPTING: ""
   THREADS: ""
+  WATCHDOG_TIMEOUT: ""
   SPREAD_CLIENTS: ""
   BIND_SCHEDULERS: ""
   SAVE_RDB: ""

@@ -19,6 +19,7 @@ defmodule FerricStore.Config.Environment do
           cluster: keyword() | nil,
           tracing: keyword() | nil,
           threads: non_neg_integer(),
+          watchdog_timeout: non_neg_integer(),
           log_level: Logger.level() | :none | nil,
           warnings: [String.t()],
           notices: [String.t()]
@@ -180,6 +181,7 @@ defmodule FerricStore.Config.Environment do
       cluster: cluster(loaded.cluster, values),
       tracing: tracing(values),
       threads: values.threads,
+      watchdog_timeout: values.watchdog_timeout,
       log_level: log_level(values),
       warnings: loaded.warnings,
       notices: notices(loaded)

@@ -2,13 +2,13 @@ defmodule FerricStore.HTTP.HealthHandler do
   @moduledoc """
   Answers health checks, in JSON: `{"status":"ready"}`, or `{"status":"unavailable","reason":"..."}` with status 503.
 
-  *Live* says that the process runs: restarting it would not help. *Ready* says that it takes commands. A store that
+  *Live* says that the process is not stuck: a restart would not help. *Ready* says that it takes commands. A store that
   refuses writes for lack of disk space still serves reads and is ready; it says `{"status":"ready","writes":"..."}`. So is
   one with keys whose values are damaged on disk, while all others are served; it says how many in `"degraded":"..."`.
   A cluster node is ready only while it is caught up with its leader and can write its log.
   """
 
-  alias FerricStore.{HTTP, Store}
+  alias FerricStore.{HTTP, Store, Watchdog}
   alias FerricStore.Cluster.{Health, Report}
   alias FerricStore.REST.JSON
 
@@ -22,9 +22,18 @@ defmodule FerricStore.HTTP.HealthHandler do
   @doc "Runs a check. The store is not ready until `listening?`, if given, returns true."
   @spec check(:live | :ready | :leader, Store.name(), (() -> boolean()) | nil) ::
           HTTP.Reply.answer()
-  def check(:live, _store, _listening?), do: answer(:live, :running)
+  def check(:live, _store, _listening?) do
+    if reason = Watchdog.needs_restart(), do: unavailable(reason), else: answer(:live, :running)
+  end
 
+  # A stuck store may not even give its status.
   def check(check, store, listening?) do
+    if reason = Watchdog.stuck(),
+      do: unavailable(reason),
+      else: check_store(check, store, listening?)
+  end
+
+  defp check_store(check, store, listening?) do
     {status, damaged_keys} = Store.health(store)
     early? = status == :running and listening? != nil and not listening?.()
     status = if early?, do: :recovering, else: status

@@ -33,6 +33,13 @@ defmodule FerricStore.HTTP.Metrics do
         {"", "", 0}
       ])
 
+  @doc "The metrics of a process that is stuck."
+  @spec stuck() :: iodata()
+  def stuck do
+    row = List.keyfind(FerricStore.Native.metrics(), :stuck, 3)
+    [absent(), table_row(row, %{stuck: 1})]
+  end
+
   @doc "All metrics of a store, from its `FerricStore.Native.stats/1`."
   @spec render(map()) :: iodata()
   def render(stats) do

@@ -1,10 +1,13 @@
 defmodule FerricStore.HTTP.MetricsHandler do
-  @moduledoc "Answers a Prometheus scrape. While the store is not open there is only `ferricstore_up 0`."
+  @moduledoc """
+  Answers a Prometheus scrape. While the store is not open there is only `ferricstore_up 0`, and
+  while it is stuck only that and `ferricstore_stuck 1`.
+  """
 
   alias FerricStore.Cluster.{Monitor, Report}
   alias FerricStore.HTTP.{Metrics, Reply}
   alias FerricStore.Server.Tls.Expiry
-  alias FerricStore.{HotCache, Store}
+  alias FerricStore.{HotCache, Store, Watchdog}
 
   # Version of the text format, as its specification wants it announced.
   @content_type "text/plain; version=0.0.4; charset=utf-8"
@@ -15,7 +18,10 @@ defmodule FerricStore.HTTP.MetricsHandler do
     {:ok, Reply.get(request, fn -> {200, @content_type, body(store)} end), state}
   end
 
-  defp body(store) do
+  # A stuck store may not even give its figures.
+  defp body(store), do: if(Watchdog.stuck(), do: Metrics.stuck(), else: figures(store))
+
+  defp figures(store) do
     case Store.figures(store) do
       nil ->
         Metrics.absent()

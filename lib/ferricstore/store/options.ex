@@ -113,6 +113,7 @@ defmodule FerricStore.Store.Options do
 
     with :ok <- Native.Library.check(),
          :ok <- configure_threads(),
+         :ok <- FerricStore.Watchdog.configure(),
          {:ok, engine} <- engine_options(engine, own),
          :ok <- check_agreement(options, engine.parameters, own),
          :ok <- check_directory(own) do

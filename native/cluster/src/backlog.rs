@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
+use ferric_runtime::sync::{Condvar, Mutex};
 
 /// Another message of any size is read while the backlog is below this many bytes.
 const MAX_BACKLOG_BYTES: usize = 16 << 20;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ferric_consensus::{FrameId, Message};
 use ferric_engine::{Clock, SystemClock};
+use ferric_runtime::watchdog;
 
 use crate::Settings;
 use crate::event::Event;
@@ -18,8 +19,10 @@ use crate::snapshot_transfer;
 use crate::status::NodeRole;
 
 pub(crate) fn run(mut machine: Machine<Driver>, inputs: &Receiver<Input>) {
+    watchdog::watch_thread();
     let mut next_tick = now_ms() + machine.tick_ms();
     loop {
+        watchdog::progress();
         match inputs.recv_timeout(Duration::from_millis(next_tick.saturating_sub(now_ms()))) {
             Ok(Input::Stop) | Err(RecvTimeoutError::Disconnected) => return,
             Ok(Input::Event(event)) => machine.handle(event),
@@ -80,6 +83,10 @@ impl Environment for Driver {
 
     fn wall_ms(&self) -> Option<u64> {
         Some(SystemClock.now_ms())
+    }
+
+    fn is_stuck(&self) -> bool {
+        watchdog::is_stuck()
     }
 
     fn random(&mut self) -> u64 {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ferric_engine::replica::{LogEnd, ReceiveError};
 use ferric_engine::{Engine, ExpiryHold};
+use ferric_runtime::watchdog;
 
 use crate::backlog::BacklogCharge;
 use crate::event::Event;
@@ -195,7 +196,9 @@ fn next_batch(queue: &Receiver<Job>, next: &mut Option<Job>) -> Option<Batch> {
 }
 
 fn work(engine: &Engine, shared: &Shared, queue: &Receiver<Job>) {
+    watchdog::watch_thread();
     while let Ok(job) = queue.recv() {
+        watchdog::progress();
         let mut next = Some(job);
         let outcome = receive(engine, || next_batch(queue, &mut next));
         let outcome = outcome.and_then(|()| match next {

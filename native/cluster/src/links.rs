@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use ferric_consensus::{FrameId, History, Message, wire};
 use ferric_engine::replica::FrameInfo;
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use crate::event::Event;
 use crate::handshake::{Handshake, refused};

@@ -12,7 +12,7 @@ use std::time::Duration;
 use ferric_engine::io::is_unreadable;
 use ferric_engine::replica::{Identity, Replication};
 use ferric_engine::{CloudTier, Engine, OpenError};
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use crate::channel::Channel;
 use crate::cluster_view::ClusterView;

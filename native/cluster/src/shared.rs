@@ -11,7 +11,7 @@ use ferric_engine::history::Timeline;
 use ferric_engine::io::Io;
 use ferric_engine::replica::{FrameInfo, Replication};
 use ferric_engine::{CloudTier, Engine, Format, Lease};
-use parking_lot::{Mutex, RwLock};
+use ferric_runtime::sync::{Mutex, RwLock};
 
 use crate::backlog::Backlog;
 use crate::event::Event;

@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
+use ferric_runtime::watchdog;
+
 use super::batch::PoolReader;
 use super::{BatchReader, Descriptors, File, Io, LOCK_FILE, LockGuard, Mapping, OpenMode};
 use crate::platform::{Os, Platform, is_unsupported};
@@ -345,6 +347,7 @@ fn read_fully(
 ) -> Result<()> {
     check_range(buf.len(), offset)?;
     while !buf.is_empty() {
+        watchdog::progress();
         match read(buf, offset) {
             Ok(0) => {
                 return Err(Error::new(ErrorKind::UnexpectedEof, "read past the end of the file"));
@@ -373,6 +376,7 @@ pub(super) fn write_fully(
 ) -> Result<()> {
     check_range(buf.len(), offset)?;
     while !buf.is_empty() {
+        watchdog::progress();
         match write(buf, offset) {
             Ok(0) => return Err(Error::new(ErrorKind::WriteZero, "write made no progress")),
             Ok(n) => {

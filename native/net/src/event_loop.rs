@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use ferric_engine::Lsn;
 use ferric_resp::pool;
+use ferric_runtime::watchdog;
 use ferric_server::Server;
 use ferric_server::opening::Current;
 use mio::unix::SourceFd;
@@ -150,6 +151,7 @@ impl EventLoop {
     /// loops.
     pub(crate) fn run_until_sync(&mut self, inboxes: &[Arc<Inbox>]) -> bool {
         loop {
+            watchdog::progress();
             self.release_replies();
             self.host.after_commands();
             self.balance(inboxes);

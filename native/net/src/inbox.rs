@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
+use ferric_runtime::sync::Mutex;
 use ferric_server::clients::Peer;
 use ferric_server::{Progress, Server, Session};
 use mio::{Registry, Token, Waker};
-use parking_lot::Mutex;
 
 use crate::connection::Connection;
 use crate::listener::Listener;

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
 
+use ferric_runtime::sync::{Condvar, Mutex};
 use ferric_server::Server;
 use ferric_server::clock::steady_ms;
 use ferric_server::forward::{
@@ -22,7 +23,6 @@ use ferric_server::forward::{
 use ferric_server::opening::Current;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token, Waker};
-use parking_lot::{Condvar, Mutex};
 
 use crate::stream::unless_blocked;
 use crate::workers::Workers;

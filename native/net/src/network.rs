@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
 
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::watchdog;
 use ferric_server::Server;
 use ferric_server::opening::Current;
 use ferric_server::replicaof::stop_after_followers;
-use parking_lot::Mutex;
 
 use crate::event_loop::EventLoop;
 use crate::inbox::{Inbox, LoopEvent};
@@ -165,6 +166,7 @@ impl Shared {
     /// Runs an event loop, or stands by for one, until a loop ends on this thread or all have
     /// ended.
     fn serve(&self, mut own: Option<Box<Running>>) {
+        watchdog::watch_thread();
         let take_over = || {
             let mut running = self.standby.wait()?;
             running.event_loop.take_over();

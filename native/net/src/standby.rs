@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
+use ferric_runtime::sync::{Condvar, Mutex};
 
 /// A loop is taken over when it has been parked for one to two ticks.
 const TICK: Duration = Duration::from_millis(10);

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::thread::Builder;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use ferric_runtime::sync::{Condvar, Mutex, MutexGuard};
+use ferric_runtime::watchdog;
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -71,6 +72,7 @@ impl Drop for Workers {
 
 impl Shared {
     fn work(&self) {
+        watchdog::watch_thread();
         let mut queue = self.queue.lock();
         loop {
             let now = Instant::now();
@@ -87,6 +89,7 @@ impl Shared {
                     // This thread may have been the only one that waited for a job to stall.
                     self.added.notify_one();
                 }
+                watchdog::progress();
                 MutexGuard::unlocked(&mut queue, job);
                 if let Some(own) = queue.running.iter().position(|began| *began == now) {
                     queue.running.remove(own);

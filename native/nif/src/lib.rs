@@ -27,6 +27,7 @@ mod store;
 mod terms;
 mod tls;
 mod waiting;
+mod watchdog;
 
 // A module that code reloading leaves alone: see lib/ferricstore/native/library.ex.
 fn load(_env: rustler::Env<'_>, _info: rustler::Term<'_>) -> bool {

@@ -4,6 +4,7 @@
 //! queue. A dedicated thread notifies `FerricStore.NativeLog`, which then takes the lines. So a
 //! slow Logger costs dropped lines, which are counted, and neither memory nor the caller's time.
 
+use std::io::Write;
 use std::thread;
 
 use log::{Level, LevelFilter, Log, Metadata, Record};
@@ -72,6 +73,16 @@ impl Log for Bridge {
     }
 
     fn flush(&self) {}
+}
+
+/// Writes the errors that the Logger has not taken to the standard error stream instead.
+pub(crate) fn write_errors_to_stderr() {
+    let is_error = |(level, _): &mut (LoggerLevel, String)| matches!(level, LoggerLevel::Error);
+    let errors: Vec<_> = BRIDGE.queue.lock().lines.extract_if(.., is_error).collect();
+    for (_, line) in errors {
+        // There is no other place to report a failure.
+        let _ = writeln!(std::io::stderr(), "[error] {line}");
+    }
 }
 
 fn notify_subscriber() {

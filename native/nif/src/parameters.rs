@@ -64,8 +64,9 @@ fn resolve_parameters(given: Vec<Parameter>) -> Result<(Vec<Parameter>, Vec<Stri
                     .map_err(|expected| setting.invalid(&spelling, &value, &expected))?;
                 parameters.push((parameter.to_owned(), value));
             }
-            (None, None) if setting.name == "threads" => {
-                return Err(format!("{spelling} is set by `config :ferricstore, threads: N`"));
+            (None, None) if matches!(setting.name, "threads" | "watchdog-timeout") => {
+                let key = setting.name.replace('-', "_");
+                return Err(format!("{spelling} is set by `config :ferricstore, {key}: N`"));
             }
             (None, None) => {
                 return Err(format!(

@@ -6,12 +6,15 @@ use std::sync::mpsc::{
 use std::time::Duration;
 
 use crate::sim::task;
+use crate::watchdog;
 
 /// Replaces `Receiver::recv`.
 ///
 /// # Errors
 /// All senders are gone.
+#[track_caller]
 pub fn recv<T>(receiver: &Receiver<T>) -> Result<T, RecvError> {
+    let _resting = watchdog::resting();
     match task::current() {
         Some(task) => task.poll("a message", || try_recv(receiver)),
         None => receiver.recv(),
@@ -22,7 +25,9 @@ pub fn recv<T>(receiver: &Receiver<T>) -> Result<T, RecvError> {
 ///
 /// # Errors
 /// The time has passed, or all senders are gone.
+#[track_caller]
 pub fn recv_timeout<T>(receiver: &Receiver<T>, timeout: Duration) -> Result<T, RecvTimeoutError> {
+    let _resting = watchdog::resting();
     let Some(task) = task::current() else { return receiver.recv_timeout(timeout) };
     let deadline = task.now().checked_add(timeout);
     let received = task.poll_until("a message", deadline, || try_recv(receiver));
@@ -33,7 +38,9 @@ pub fn recv_timeout<T>(receiver: &Receiver<T>, timeout: Duration) -> Result<T, R
 ///
 /// # Errors
 /// The receiver is gone.
+#[track_caller]
 pub fn send<T>(sender: &SyncSender<T>, message: T) -> Result<(), SendError<T>> {
+    let _resting = watchdog::resting();
     let Some(task) = task::current() else { return sender.send(message) };
     let mut unsent = Some(message);
     task.poll("space in a channel", || match sender.try_send(unsent.take()?) {

@@ -16,6 +16,7 @@ pub mod sim;
 pub mod sync;
 pub mod thread;
 pub mod time;
+pub mod watchdog;
 
 pub use backoff::Backoff;
 pub use rate_limit::RateLimit;

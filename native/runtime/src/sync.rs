@@ -1,154 +1,225 @@
-//! `parking_lot`'s locks. A simulated thread that finds one taken lets the others run.
+//! `parking_lot`'s locks. A simulated thread that finds one taken lets the others run. A real one
+//! tells the [watchdog] what it waits for, and each lock notes who has taken it.
 
+use std::panic::Location;
 use std::time::{Duration, Instant};
 
 pub use parking_lot::{MutexGuard, ReentrantMutexGuard, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::sim::task::{self, Event};
+use crate::watchdog::{self, Holder, Waiting, waiting_for_lock};
 use crate::{lock_count, time};
 
+/// `waiting` is called only if the lock is taken.
 #[inline(always)]
-fn acquire<G>(try_lock: impl Fn() -> Option<G>, lock: impl FnOnce() -> G) -> G {
+fn acquire<'l, G>(
+    try_lock: impl Fn() -> Option<G>,
+    waiting: impl FnOnce() -> Waiting<'l>,
+    lock: impl FnOnce() -> G,
+) -> G {
     #[cold]
     #[inline(never)]
     fn simulated<G>(try_lock: &dyn Fn() -> Option<G>) -> Option<G> {
         task::current().map(|task| task.poll("a lock", try_lock))
+    }
+    #[cold]
+    #[inline(never)]
+    fn contended<'l, G>(waiting: impl FnOnce() -> Waiting<'l>, lock: impl FnOnce() -> G) -> G {
+        let _waiting = waiting();
+        lock()
     }
     if task::any_simulation()
         && let Some(guard) = simulated(&try_lock)
     {
         return guard;
     }
-    lock()
+    try_lock().unwrap_or_else(|| contended(waiting, lock))
 }
 
-fn acquire_until<G>(
+fn acquire_until<'l, G>(
     deadline: Instant,
     try_lock: impl Fn() -> Option<G>,
+    waiting: impl FnOnce() -> Waiting<'l>,
     lock_until: impl FnOnce(Instant) -> Option<G>,
 ) -> Option<G> {
     match task::current() {
         Some(task) => task.poll_until("a lock", Some(deadline), try_lock),
-        None => lock_until(deadline),
+        None => try_lock().or_else(|| {
+            let _waiting = waiting();
+            lock_until(deadline)
+        }),
     }
 }
 
 /// Replaces `parking_lot::Mutex`.
 #[derive(Debug, Default)]
-pub struct Mutex<T: ?Sized>(parking_lot::Mutex<T>);
+pub struct Mutex<T: ?Sized> {
+    holder: Holder,
+    inner: parking_lot::Mutex<T>,
+}
 
 #[allow(missing_docs, reason = "the methods are those of parking_lot")]
 impl<T> Mutex<T> {
     pub const fn new(value: T) -> Mutex<T> {
-        Mutex(parking_lot::Mutex::new(value))
+        Mutex { holder: Holder::new(), inner: parking_lot::Mutex::new(value) }
     }
 
     pub fn into_inner(self) -> T {
-        self.0.into_inner()
+        self.inner.into_inner()
     }
 
     pub fn get_mut(&mut self) -> &mut T {
-        self.0.get_mut()
+        self.inner.get_mut()
     }
 
     #[inline]
+    #[track_caller]
     pub fn lock(&self) -> MutexGuard<'_, T> {
         lock_count::note(self);
-        acquire(|| self.0.try_lock(), || self.0.lock())
+        let guard = acquire(|| self.inner.try_lock(), self.waiting(), || self.inner.lock());
+        self.holder.note_writer(guard)
     }
 
     #[inline]
     pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
         lock_count::note(self);
-        self.0.try_lock()
+        Some(self.holder.note_writer(self.inner.try_lock()?))
     }
 
+    #[track_caller]
     pub fn try_lock_until(&self, deadline: Instant) -> Option<MutexGuard<'_, T>> {
         lock_count::note(self);
-        acquire_until(deadline, || self.0.try_lock(), |at| self.0.try_lock_until(at))
+        let lock_until = |at| self.inner.try_lock_until(at);
+        let guard = acquire_until(deadline, || self.inner.try_lock(), self.waiting(), lock_until)?;
+        Some(self.holder.note_writer(guard))
     }
 
+    #[track_caller]
     pub fn try_lock_for(&self, timeout: Duration) -> Option<MutexGuard<'_, T>> {
         self.try_lock_until(time::now() + timeout)
     }
+
+    #[inline(always)]
+    #[track_caller]
+    fn waiting<'l>(&'l self) -> impl FnOnce() -> Waiting<'l> {
+        let at = Location::caller();
+        move || waiting_for_lock::<T>(address_of(&self.inner), &self.holder, false, at)
+    }
+}
+
+fn address_of<L>(lock: &L) -> usize {
+    std::ptr::from_ref(lock).addr()
 }
 
 /// Replaces `parking_lot::ReentrantMutex`.
 #[derive(Debug, Default)]
-pub struct ReentrantMutex<T>(parking_lot::ReentrantMutex<T>);
+pub struct ReentrantMutex<T> {
+    holder: Holder,
+    inner: parking_lot::ReentrantMutex<T>,
+}
 
 #[allow(missing_docs, reason = "the methods are those of parking_lot")]
 impl<T> ReentrantMutex<T> {
     pub const fn new(value: T) -> ReentrantMutex<T> {
-        ReentrantMutex(parking_lot::ReentrantMutex::new(value))
+        ReentrantMutex { holder: Holder::new(), inner: parking_lot::ReentrantMutex::new(value) }
     }
 
+    #[track_caller]
     pub fn lock(&self) -> ReentrantMutexGuard<'_, T> {
         lock_count::note(self);
-        acquire(|| self.0.try_lock(), || self.0.lock())
+        let at = Location::caller();
+        let waiting = || waiting_for_lock::<T>(address_of(&self.inner), &self.holder, false, at);
+        self.holder.note_writer(acquire(|| self.inner.try_lock(), waiting, || self.inner.lock()))
     }
 }
 
 /// Replaces `parking_lot::RwLock`.
 #[derive(Debug, Default)]
-pub struct RwLock<T: ?Sized>(parking_lot::RwLock<T>);
+pub struct RwLock<T: ?Sized> {
+    holder: Holder,
+    is_brief: bool,
+    inner: parking_lot::RwLock<T>,
+}
 
 #[allow(missing_docs, reason = "the methods are those of parking_lot")]
 impl<T> RwLock<T> {
     pub const fn new(value: T) -> RwLock<T> {
-        RwLock(parking_lot::RwLock::new(value))
+        RwLock { holder: Holder::new(), is_brief: false, inner: parking_lot::RwLock::new(value) }
+    }
+
+    /// A lock whose holder never sleeps for long. If one does, the watchdog counts it as stuck.
+    pub const fn brief(value: T) -> RwLock<T> {
+        RwLock { holder: Holder::new(), is_brief: true, inner: parking_lot::RwLock::new(value) }
     }
 
     pub fn get_mut(&mut self) -> &mut T {
-        self.0.get_mut()
+        self.inner.get_mut()
     }
 
     #[inline]
+    #[track_caller]
     pub fn read(&self) -> RwLockReadGuard<'_, T> {
         lock_count::note(self);
-        acquire(|| self.0.try_read(), || self.0.read())
+        let guard = acquire(|| self.inner.try_read(), self.waiting(), || self.inner.read());
+        self.holder.note_reader(guard)
     }
 
     #[inline]
+    #[track_caller]
     pub fn write(&self) -> RwLockWriteGuard<'_, T> {
         lock_count::note(self);
-        acquire(|| self.0.try_write(), || self.0.write())
+        let guard = acquire(|| self.inner.try_write(), self.waiting(), || self.inner.write());
+        self.holder.note_writer(guard)
     }
 
     #[inline]
     pub fn try_read(&self) -> Option<RwLockReadGuard<'_, T>> {
         lock_count::note(self);
-        self.0.try_read()
+        Some(self.holder.note_reader(self.inner.try_read()?))
     }
 
     #[inline]
     pub fn try_write(&self) -> Option<RwLockWriteGuard<'_, T>> {
         lock_count::note(self);
-        self.0.try_write()
+        Some(self.holder.note_writer(self.inner.try_write()?))
     }
 
     #[inline]
     pub fn is_locked(&self) -> bool {
-        self.0.is_locked()
+        self.inner.is_locked()
     }
 
     #[inline]
     pub fn is_locked_exclusive(&self) -> bool {
-        self.0.is_locked_exclusive()
+        self.inner.is_locked_exclusive()
     }
 
+    #[track_caller]
     pub fn try_read_until(&self, deadline: Instant) -> Option<RwLockReadGuard<'_, T>> {
         lock_count::note(self);
-        acquire_until(deadline, || self.0.try_read(), |at| self.0.try_read_until(at))
+        let lock_until = |at| self.inner.try_read_until(at);
+        let guard = acquire_until(deadline, || self.inner.try_read(), self.waiting(), lock_until)?;
+        Some(self.holder.note_reader(guard))
     }
 
+    #[track_caller]
     pub fn try_write_until(&self, deadline: Instant) -> Option<RwLockWriteGuard<'_, T>> {
         lock_count::note(self);
-        acquire_until(deadline, || self.0.try_write(), |at| self.0.try_write_until(at))
+        let lock_until = |at| self.inner.try_write_until(at);
+        let guard = acquire_until(deadline, || self.inner.try_write(), self.waiting(), lock_until)?;
+        Some(self.holder.note_writer(guard))
     }
 
+    #[track_caller]
     pub fn try_write_for(&self, timeout: Duration) -> Option<RwLockWriteGuard<'_, T>> {
         self.try_write_until(time::now() + timeout)
+    }
+
+    #[inline(always)]
+    #[track_caller]
+    fn waiting<'l>(&'l self) -> impl FnOnce() -> Waiting<'l> {
+        let at = Location::caller();
+        move || waiting_for_lock::<T>(address_of(&self.inner), &self.holder, self.is_brief, at)
     }
 }
 
@@ -189,18 +260,22 @@ impl Condvar {
         }
     }
 
+    #[track_caller]
     pub fn wait<T>(&self, guard: &mut MutexGuard<'_, T>) {
         self.wait_for_deadline(guard, None);
     }
 
+    #[track_caller]
     pub fn wait_until<T>(&self, guard: &mut MutexGuard<'_, T>, deadline: Instant) -> WaitResult {
         self.wait_for_deadline(guard, Some(deadline))
     }
 
+    #[track_caller]
     pub fn wait_for<T>(&self, guard: &mut MutexGuard<'_, T>, timeout: Duration) -> WaitResult {
         self.wait_for_deadline(guard, time::now().checked_add(timeout))
     }
 
+    #[track_caller]
     pub fn wait_while<T>(
         &self,
         guard: &mut MutexGuard<'_, T>,
@@ -211,6 +286,7 @@ impl Condvar {
         }
     }
 
+    #[track_caller]
     pub fn wait_while_for<T>(
         &self,
         guard: &mut MutexGuard<'_, T>,
@@ -228,6 +304,7 @@ impl Condvar {
         Event::Notification(std::ptr::from_ref(self).addr())
     }
 
+    #[track_caller]
     fn wait_for_deadline<T>(
         &self,
         guard: &mut MutexGuard<'_, T>,
@@ -243,10 +320,18 @@ impl Condvar {
                     !is_notified
                 })
             }
-            (None, Some(deadline)) => self.0.wait_until(guard, deadline).timed_out(),
-            (None, None) => {
-                self.0.wait(guard);
-                false
+            (None, _) => {
+                let resting = watchdog::resting();
+                let has_timed_out = match deadline {
+                    Some(deadline) => self.0.wait_until(guard, deadline).timed_out(),
+                    None => {
+                        self.0.wait(guard);
+                        false
+                    }
+                };
+                drop(resting);
+                watchdog::note_reacquired(address_of(MutexGuard::mutex(guard)));
+                has_timed_out
             }
         })
     }

@@ -11,12 +11,15 @@ use std::time::Duration;
 pub use std::thread::{ThreadId, panicking};
 
 use crate::sim::task::{self, Event, Task};
+use crate::watchdog;
 
 /// Virtual time that a yield takes, so that a loop which spins until a deadline ends.
 const YIELD_TIME: Duration = Duration::from_micros(20);
 const SIMULATED_PROCESSORS: usize = 2;
 
+#[track_caller]
 pub fn sleep(time: Duration) {
+    let _resting = watchdog::resting();
     match task::current() {
         Some(task) => _ = task.wait(Event::Timer, task.now().checked_add(time)),
         None => os::sleep(time),
@@ -49,11 +52,15 @@ pub fn processors() -> usize {
     if crate::sim::is_active() { SIMULATED_PROCESSORS } else { *PROCESSORS }
 }
 
+#[track_caller]
 pub fn park() {
+    let _resting = watchdog::resting();
     task::current().map_or_else(os::park, |task| task.park(None));
 }
 
+#[track_caller]
 pub fn park_timeout(timeout: Duration) {
+    let _resting = watchdog::resting();
     match task::current() {
         Some(task) => task.park(task.now().checked_add(timeout)),
         None => os::park_timeout(timeout),
@@ -142,7 +149,10 @@ impl Builder {
                 task.run(self.os_builder(), Box::new(|| result = Some(run())));
                 result.expect("the task has run")
             }
-            None => run(),
+            None => {
+                watchdog::watch_thread();
+                run()
+            }
         };
         (builder, task, run)
     }

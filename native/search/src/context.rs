@@ -2,6 +2,8 @@
 
 use std::cell::Cell;
 
+use ferric_runtime::watchdog;
+
 use crate::error::{Error, Result};
 
 /// Units of work between two polls of [`Context::interrupted`]. A unit is roughly one document or
@@ -72,7 +74,11 @@ impl<'a> WorkMeter<'a> {
     pub fn spend(&self, work: usize) -> Result<()> {
         let left = self.until_poll.get().checked_sub(work);
         self.until_poll.set(left.unwrap_or(WORK_PER_POLL));
-        if left.is_none() && (self.interrupted)() { Err(Error::Interrupted) } else { Ok(()) }
+        if left.is_some() {
+            return Ok(());
+        }
+        watchdog::progress();
+        if (self.interrupted)() { Err(Error::Interrupted) } else { Ok(()) }
     }
 
     #[inline]

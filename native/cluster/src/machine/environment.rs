@@ -27,6 +27,11 @@ pub trait Environment {
     /// Milliseconds since 1970 on the clock that expires keys. With `None`, elections ignore it.
     fn wall_ms(&self) -> Option<u64>;
 
+    /// Whether the watchdog has found a thread of this process that makes no progress.
+    fn is_stuck(&self) -> bool {
+        false
+    }
+
     /// A random number, distinct from those of other nodes.
     fn random(&mut self) -> u64;
 

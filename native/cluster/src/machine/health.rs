@@ -62,6 +62,8 @@ impl<E: Environment> Machine<E> {
         };
         let disk = match (open.store.failure(), self.shortage) {
             (Some(_), _) => Disk::Failed,
+            // Like a node with a stalled disk, it hands over and does not stand for election.
+            _ if self.env.is_stuck() => Disk::Stalled,
             (None, Some(_)) => Disk::Full,
             (None, None) => Disk::Healthy,
         };
@@ -113,6 +115,7 @@ impl<E: Environment> Machine<E> {
         let member = self.member.member();
         let problem = match (&self.suspension, &self.open) {
             _ if self.is_removed() => "this node has been removed from the cluster",
+            _ if self.env.is_stuck() => "it is stuck, and has to be restarted; its log says why",
             (Some(suspension), _) => &suspension.reason,
             _ if self.diverged.obstacle.is_some() => self.diverged.obstacle.as_deref()?,
             _ if member.divergence == Some(Divergence::AwaitsSnapshot) => {
@@ -190,8 +193,11 @@ impl<E: Environment> Machine<E> {
 
     fn log_changes(&mut self) {
         let Some(OpenStore { set, store, .. }) = &self.open else { return };
-        if std::mem::replace(&mut self.logged.disk, set.disk()) != set.disk() {
-            let what = match set.disk() {
+        // The watchdog has logged the true cause.
+        let is_stuck = self.env.is_stuck() && set.disk() == Disk::Stalled;
+        let disk = if is_stuck { self.logged.disk } else { set.disk() };
+        if std::mem::replace(&mut self.logged.disk, disk) != disk {
+            let what = match disk {
                 Disk::Healthy => None,
                 Disk::Full => Some("is full".into()),
                 Disk::Stalled => Some("has stalled".into()),

@@ -26,7 +26,7 @@ use ferric_consensus::FrameId;
 use ferric_engine::Engine;
 use ferric_engine::io::Io;
 use ferric_runtime::Backoff;
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use crate::event::Snapshot;
 use crate::machine::PublishedState;

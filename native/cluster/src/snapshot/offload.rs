@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use ferric_engine::io::File;
 use ferric_engine::{CloudTier, Lease};
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use super::protocol::Digest;
 use super::{Error, Result};

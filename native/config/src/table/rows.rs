@@ -592,6 +592,10 @@ const RUNTIME: &[Setting] = &[
         "Number of event loops, of workers for long commands, and of Erlang schedulers. 0 means \
          one per CPU that the container may use, but at most one per 128 MiB of its memory.",
     ),
+    setting("watchdog-timeout", integer(0, 86_400), "60").doc(
+        "Seconds without progress after which a command, lock or thread counts as stuck, and the \
+         liveness probe fails. 0 turns the watchdog off.",
+    ),
     setting("spread-clients", Choice(&["auto", "always"]), "auto")
         .doc("When clients are spread over the event loops. `auto` uses as few loops as keep up, which makes larger batches. `always` gives each new client to the next loop.")
         .config("spread-clients", Mutable)

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use ferric_runtime::sim;
 use ferric_runtime::sync::{Condvar, Mutex};
 use ferric_runtime::thread::Builder;
+use ferric_runtime::watchdog;
 
 type Job<'j> = &'j (dyn Fn() + Sync);
 
@@ -67,6 +68,7 @@ impl ThreadPool {
         self.run(threads, &|| {
             while let Some((item, result)) = next() {
                 sim::preempt();
+                watchdog::progress();
                 *result = Some(catch_unwind(AssertUnwindSafe(|| work(item))));
             }
         });

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use ferric_io::{File, Submission, is_full, lacks_descriptors};
 use ferric_runtime::sync::Mutex;
+use ferric_runtime::watchdog;
 use ferric_runtime::{thread, time};
 
 use super::files::Source;
@@ -204,6 +205,7 @@ impl Committer {
     /// Writes all pending frames, and fails the log on error. A failed log is never written again.
     fn commit_or_fail(&mut self, submission: Submission) {
         if self.log.failure().is_none() {
+            let _job = watchdog::job("writing the log");
             let outcome = self.commit_all(submission);
             self.fail_unless(outcome);
         }

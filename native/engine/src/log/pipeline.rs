@@ -7,6 +7,7 @@
 use std::io::{Error, Result};
 
 use ferric_io::{Submission, is_full, lacks_descriptors};
+use ferric_runtime::watchdog;
 
 use super::committer::{Committer, Durable, FrameKind};
 use super::settings::Durability;
@@ -85,6 +86,7 @@ impl Committer {
                 started += 1;
             } else if let Some(run) = self.writer.finish(timeout)? {
                 self.finish_oldest(&run);
+                watchdog::renew_job();
                 started -= 1;
             }
         }

@@ -8,6 +8,7 @@ use ferric_commands::table::Flag;
 use ferric_commands::{Args, Outcome, Prepared};
 use ferric_engine::Access;
 use ferric_resp::Encoder;
+use ferric_runtime::watchdog;
 
 use super::async_databases::stays_async;
 use crate::node::context::{Context, Invocation};
@@ -44,6 +45,7 @@ pub(crate) fn run_each<'c, 'e, 'a>(
     mut args: Args<'a>,
     mut next: impl FnMut(&mut ferric_commands::Context<'c, 'e>, bool) -> Option<Args<'a>>,
 ) -> Outcome {
+    let _command = watchdog::command(caller.entry.index);
     // On a full disk a transaction is refused if any of its commands may add data. A script's host
     // decides for the script.
     let adds_data = caller.entry.has(Flag::DenyOom);

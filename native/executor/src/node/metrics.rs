@@ -19,6 +19,8 @@ pub const METRICS: &[Metric] = &[
     gauge("shards", "Number of index shards.", |s| s.server.engine().shards() as u64),
     gauge("threads", "Most event loops, and most workers for long commands.",
         |_| ferric_runtime::thread::parallelism() as u64),
+    gauge("stuck", "1 if a command, lock or thread has made no progress for `watchdog-timeout`.",
+        |_| u64::from(ferric_runtime::watchdog::is_stuck())),
     gauge("event_loops_used", "Event loops that have served a client since the start.",
         |s| s.server.stats().threads().event_loops()),
     gauge("forwarding_lanes_used",

@@ -9,12 +9,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ferric_runtime::sync::{Condvar, Mutex};
 use ferric_server::Server;
 use ferric_server::clock::steady_ms;
 use ferric_server::forward::{
     Endpoint, Inbound, LinkError, Outbound, Spawn, Trunk, Wake, WantedLane,
 };
-use parking_lot::{Condvar, Mutex};
 
 /// Exchanges that an event loop makes in a row before it leaves the rest to the thread.
 const MAX_INLINE_EXCHANGES: usize = 2;

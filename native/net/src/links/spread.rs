@@ -4,8 +4,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
+use ferric_runtime::sync::Mutex;
 use ferric_server::forward::{Inbound, Trunk};
-use parking_lot::Mutex;
 use slab::Slab;
 
 use crate::balance::plan_width;

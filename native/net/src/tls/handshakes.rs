@@ -12,10 +12,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::Builder;
 use std::time::{Duration, Instant};
 
+use ferric_runtime::sync::Mutex;
 use ferric_server::clients::Peer;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token, Waker};
-use parking_lot::Mutex;
 use rustls::server::{AcceptedAlert, Acceptor};
 use rustls::{CertificateError, ServerConnection};
 use slab::Slab;

@@ -10,6 +10,7 @@ use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use ferric_engine::{Upcoming, prefetch};
+use ferric_runtime::watchdog;
 use smallvec::SmallVec;
 
 use super::bound::Bound;
@@ -164,6 +165,7 @@ impl Tree {
                 places.try_for_each(&mut entry)
             };
         }
+        watchdog::progress();
         let mut start = 0;
         let overlaps = self.children(id).iter().filter_map(|child| {
             let end = start + child.count;

@@ -20,6 +20,7 @@ mod loader;
 mod tests;
 
 use ferric_engine::{Upcoming, prefetch};
+use ferric_runtime::watchdog;
 use smallvec::SmallVec;
 use triomphe::Arc;
 
@@ -192,7 +193,10 @@ impl Table {
 
     /// All entries: key and payload.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
-        (0..self.chunks).flat_map(|index| self.chunk(index).entries())
+        (0..self.chunks).flat_map(|index| {
+            watchdog::progress();
+            self.chunk(index).entries()
+        })
     }
 
     /// Number of chunks, for callers that read the entries incrementally.
@@ -202,6 +206,7 @@ impl Table {
 
     /// The entries of a chunk; empty if the index is out of range.
     pub fn entries_of(&self, chunk: usize) -> impl Iterator<Item = (&[u8], &[u8])> {
+        watchdog::progress();
         let chunk = (chunk < self.chunks).then(|| self.chunk(chunk));
         chunk.into_iter().flat_map(Chunk::entries)
     }

@@ -5,6 +5,7 @@ use ferric_rdb::packed::Element;
 use ferric_rdb::{
     Consumer, Error, Group, Id, Idempotence, Pending, Shape, Sink, StreamState, ValueType, payload,
 };
+use ferric_runtime::watchdog;
 use ferric_values::hash::{self, Field};
 use ferric_values::sorted::{self, SortedSet};
 use ferric_values::table::are_distinct;
@@ -186,7 +187,7 @@ impl Members {
         if entries.len() <= MAX_UNINDEXED_MEMBERS && !are_distinct(entries.len(), members) {
             return Err(DUPLICATE);
         }
-        entries.sort_unstable_by(|a, b| sorted::order(*a, *b));
+        watchdog::finite(|| entries.sort_unstable_by(|a, b| sorted::order(*a, *b)));
         SortedSet::from_entries(&entries).map_err(|_| DUPLICATE)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use ferric_runtime::watchdog;
 use ferric_values::numbers::parse_f64;
 
 use crate::families::as_c_string;
@@ -49,7 +50,7 @@ impl Weights {
         let collation = if compared.has_nul() { collation } else { Collation::Binary };
         let directed = |order: Ordering| if descending { order.reverse() } else { order };
         let mut numbers: Vec<usize> = (0..elements.len()).collect();
-        match self {
+        watchdog::finite(|| match self {
             Weights::Scores(scores) => numbers.sort_by(|&a, &b| {
                 // None of them is NaN; and 0 equals -0.
                 let order = scores[a].partial_cmp(&scores[b]).unwrap_or(Ordering::Equal);
@@ -63,7 +64,7 @@ impl Weights {
                     (a, b) => a.is_some().cmp(&b.is_some()),
                 })
             }),
-        }
+        });
         numbers
     }
 }

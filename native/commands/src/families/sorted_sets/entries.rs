@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use ferric_resp::pool;
+use ferric_runtime::watchdog;
 use ferric_values::sorted::{Entry, order};
 use ferric_values::table::Table;
 use hashbrown::HashTable;
@@ -75,7 +76,7 @@ impl Entries {
     /// The entries in sorted-set order.
     pub fn sorted(&self) -> Vec<Entry<'_>> {
         let mut entries: Vec<Entry<'_>> = self.iter().collect();
-        entries.sort_unstable_by(|a, b| order(*a, *b));
+        watchdog::finite(|| entries.sort_unstable_by(|a, b| order(*a, *b)));
         entries
     }
 }

@@ -2,6 +2,7 @@
 
 use ferric_engine::{Key, Locked};
 use ferric_resp::Encoder;
+use ferric_runtime::watchdog;
 use ferric_values::sorted::{Entry, SortedSet, order};
 use ferric_values::{Kind, ValueChange};
 
@@ -35,7 +36,7 @@ pub fn replace(
 pub(super) fn in_order(scores: &Scores) -> Vec<Entry<'_>> {
     let mut entries: Vec<Entry<'_>> =
         scores.iter().map(|(member, score)| (*score, &member[..])).collect();
-    entries.sort_unstable_by(|a, b| order(*a, *b));
+    watchdog::finite(|| entries.sort_unstable_by(|a, b| order(*a, *b)));
     entries
 }
 

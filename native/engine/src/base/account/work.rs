@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use ferric_io::platform::trim_memory;
 use ferric_runtime::thread;
+use ferric_runtime::watchdog;
 
 use super::{Account, Purpose, SMALL_WORK_BYTES};
 
@@ -140,6 +141,8 @@ pub fn grant(purpose: Purpose, bytes: u64) -> bool {
 
 #[cold]
 fn grant_much(purpose: Purpose, bytes: u64) -> bool {
+    // A command that builds something large comes here at each step.
+    watchdog::progress();
     with_state(|state| state.grant(purpose, bytes)).unwrap_or(true)
 }
 

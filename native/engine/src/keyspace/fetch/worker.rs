@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use ferric_io::{BatchReader, Read, Waker, lacks_descriptors};
 use ferric_runtime::random::HashMap;
+use ferric_runtime::watchdog;
 
 use super::batch::{Job, coalesce};
 use super::{ColdRef, Fetcher, Flight, ReadHandler, State, count};
@@ -62,6 +63,7 @@ impl<'a> Worker<'a> {
     /// Works until the fetcher stops.
     pub(super) fn work(&mut self, reader: &mut dyn BatchReader) {
         while self.take(reader.depth() - reader.in_flight()) {
+            watchdog::progress();
             let has_diverted = self.plan();
             self.submit(reader);
             // Diverted reads leave capacity for more, and their completion does not wake this

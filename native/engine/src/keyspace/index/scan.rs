@@ -13,6 +13,8 @@ use std::ops::Range;
 
 use smallvec::SmallVec;
 
+use ferric_runtime::watchdog;
+
 use super::directory::Directory;
 use super::size::MAX_BITS;
 use super::slot::{HASH_BITS, Slot};
@@ -154,6 +156,7 @@ impl Index {
         budget: usize,
         mut visit: impl FnMut(Slot),
     ) -> (u64, usize) {
+        watchdog::progress();
         let Some(directory) = self.directory() else { return (0, 0) };
         let first = self.table_with(directory, 0);
         if cursor == 0 && first.depth() == 0 && first.cells().len() <= budget {
@@ -191,6 +194,7 @@ impl Index {
         let mut used = 0;
         let Window { from, end_step } = window;
         for table in self.tables_of(directory, from) {
+            watchdog::progress();
             let (mut step, stride) = (from.step, UNITS / table.units());
             while step < end_step {
                 let due = step..end_step.min((step | (stride - 1)) + 1);

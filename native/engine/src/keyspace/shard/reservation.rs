@@ -18,6 +18,7 @@ use std::time::Instant;
 use ferric_runtime::random::HashSet;
 use ferric_runtime::sync::{Condvar, Mutex};
 use ferric_runtime::thread;
+use ferric_runtime::watchdog;
 
 use super::{Shard, View};
 
@@ -142,7 +143,9 @@ impl Reservation {
 
     /// Sleeps until nothing of `scope` is reserved, or [`Reservation::is_long`] no longer returns
     /// `is_long`. False if the deadline comes first.
+    #[track_caller]
     pub(crate) fn wait(&self, scope: Scope<'_>, is_long: bool, deadline: Option<Instant>) -> bool {
+        let _waiting = watchdog::waiting_for("keys that another thread has reserved");
         let mut parts = self.parts.lock();
         while parts.overlap(scope) && parts.long_overlap(scope) == is_long {
             match deadline {
@@ -156,11 +159,15 @@ impl Reservation {
 }
 
 /// Keeps a shard, or these keys of it, reserved until it is dropped.
-pub(crate) struct Reserved(Arc<View>, Option<KeyHashes>);
+pub(crate) struct Reserved {
+    view: Arc<View>,
+    keys: Option<KeyHashes>,
+    _job: watchdog::RunningJob,
+}
 
 impl Drop for Reserved {
     fn drop(&mut self) {
-        self.0.reservation.shrink(|parts| match &self.1 {
+        self.view.reservation.shrink(|parts| match &self.keys {
             Some(own) => parts.keys.retain(|keys| !Arc::ptr_eq(keys, own)),
             None => parts.is_whole = false,
         });
@@ -213,6 +220,10 @@ impl Shard {
             None => parts.is_whole = true,
         }
         self.view.reservation.held.store(true, Ordering::Release);
-        Reserved(Arc::clone(&self.view), keys)
+        Reserved {
+            view: Arc::clone(&self.view),
+            keys,
+            _job: watchdog::job("holding reserved keys"),
+        }
     }
 }

@@ -173,6 +173,7 @@ impl Sweeper {
             watchdog.iter_mut().for_each(|it| it.round(&self.core, &self.files));
             self.free_retired();
             *rounds += 1;
+            ferric_runtime::watchdog::progress();
             MutexGuard::unlock_fair(rounds);
             self.round_ended.notify_all();
             let mut stopping = self.stopping.lock();

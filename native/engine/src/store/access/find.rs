@@ -1,6 +1,7 @@
 //! Finding a key's entry in its locked shard, and noting what is not in memory.
 
 use ferric_runtime::channel::recv;
+use ferric_runtime::watchdog;
 use smallvec::SmallVec;
 
 use super::recent::Recent;
@@ -137,6 +138,8 @@ impl Access<'_> {
         self.release_kept();
         let (sender, receiver) = std::sync::mpsc::sync_channel(1);
         let missing = self.take_missing_into(set);
+        let _waiting =
+            missing.journal.is_some().then(|| watchdog::waiting_for("a conversion to pages"));
         self.core.fetch(
             missing,
             Box::new(move || {

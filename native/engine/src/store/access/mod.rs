@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use crossbeam_epoch::Guard;
 
+use ferric_runtime::watchdog;
+
 use crate::Lsn;
 use crate::format::address::{Region, is_in_log, region};
 use crate::format::version::Format;
@@ -198,6 +200,8 @@ pub struct Access<'e> {
 
 impl<'e> Access<'e> {
     pub(crate) fn new(core: &'e Core, now_ms: u64) -> Access<'e> {
+        // Most steps of background work begin here.
+        watchdog::progress();
         let now_ms = core.batch_time_ms(now_ms);
         Access {
             core,

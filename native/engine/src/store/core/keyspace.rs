@@ -44,7 +44,10 @@ impl Keyspace {
             key_queue: Box::default(),
             views: shards.iter_mut().map(Shard::publish).collect(),
             sizes: shards.iter().map(|shard| Arc::clone(shard.live.size())).collect(),
-            shards: shards.into_iter().map(|shard| CachePadded::new(RwLock::new(shard))).collect(),
+            shards: shards
+                .into_iter()
+                .map(|shard| CachePadded::new(RwLock::brief(shard)))
+                .collect(),
             spaces,
             hash_seed,
             route: options.route,

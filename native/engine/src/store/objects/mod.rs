@@ -17,6 +17,7 @@ mod tests;
 use std::sync::Arc;
 
 use ferric_runtime::thread;
+use ferric_runtime::watchdog;
 
 use crate::keyspace::chains::{ColdValue, Job, Load, RewriteJob, RewriteOutcome};
 use crate::keyspace::missing::Missing;
@@ -35,6 +36,7 @@ pub(crate) fn run(core: &Arc<Core>) {
     let _ended = core.collections.objects().begin();
     let mut rewrite: Option<(BaseRewrite, RewriteJob)> = None;
     while let Some(job) = core.collections.objects().next(rewrite.is_some()) {
+        watchdog::progress();
         match job {
             Job::Finish(load) => match load::advance(core, &load) {
                 true => {

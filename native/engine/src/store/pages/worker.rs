@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::time;
+use ferric_runtime::watchdog;
 
 use super::convert::{Converter, Reason};
 use super::{Due, collect, tidy, whole_copy};
@@ -138,6 +139,7 @@ impl Worker {
         let (core, pages) = (&*self.core, self.core.collections.pages());
         let mut next_round = time::now() + MIN_PAUSE;
         while !core.is_closed() {
+            watchdog::progress();
             self.write_back();
             if pages.is_collection_requested() || time::now() >= next_round {
                 pages.is_collecting.store(pages.is_collection_requested(), Ordering::Release);
@@ -222,6 +224,7 @@ impl Worker {
     /// The conversion has failed, or with `Busy` has given way.
     fn convert(&self, value: &Due, reason: Reason) -> Result<bool, WriteError> {
         let _alone = self.converting.lock();
+        let _job = watchdog::job("converting a value to pages");
         let report = |error: &WriteError| self.report_failed_conversion(value, *error);
         let Some(mut converter) =
             Converter::begin(&self.core, value, reason).inspect_err(report)?
@@ -229,6 +232,7 @@ impl Worker {
             return Ok(false);
         };
         while converter.step().inspect_err(report)? {
+            watchdog::progress();
             if converter.must_give_way() {
                 return Err(WriteError::Busy);
             }

@@ -6,7 +6,7 @@ use ferric_values::numbers::{parse_f64, parse_i64};
 use ferric_values::pattern::is_option;
 use ferric_values::{Kind, list, registry, string};
 
-use super::{digest, populate};
+use super::{digest, hang, populate};
 use crate::base::control::Control;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::state::clients::Transport;
@@ -30,6 +30,8 @@ const HELP: &[&str] = &[
     "    Compute the digest of individual values.",
     "ERROR <text>",
     "    Reply with this error.",
+    "HANG LOOP|DEADLOCK <seconds>",
+    "    Lock all keys and make no progress, to test the watchdog and alerts.",
     "LOADAOF",
     "    Alias of RELOAD.",
     "OBJECT <key>",
@@ -67,6 +69,7 @@ fn debug(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         [name, ref keys @ ..] if is_option(name, "digest-value") => digest::values(ctx, keys),
         [name] if is_option(name, "loadaof") || is_option(name, "reload") => digest::reload(ctx),
         [name, b"nosave" | b"noflush", ..] if is_option(name, "reload") => digest::reload(ctx),
+        [name, kind, seconds] if is_option(name, "hang") => hang::hang(ctx, kind, seconds),
         [name, key] if is_option(name, "object") => object(ctx, key),
         [name, ref rest @ ..] if is_option(name, "populate") && matches!(rest.len(), 1..=3) => {
             populate::populate(ctx, rest)

@@ -8,6 +8,7 @@ pub(crate) mod config;
 pub(crate) mod databases;
 pub(crate) mod debug;
 mod digest;
+mod hang;
 pub(crate) mod hotkeys;
 pub(crate) mod info;
 #[cfg(test)]

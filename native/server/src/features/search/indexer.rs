@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use ferric_engine::{Engine, Lsn};
 use ferric_runtime::sync::RwLockWriteGuard;
 use ferric_runtime::time;
+use ferric_runtime::watchdog;
 use ferric_search::Index;
 
 use super::build::Build;
@@ -62,6 +63,7 @@ struct Indexer {
 pub(crate) fn run(search: &Search) -> SaveIndexes {
     let mut indexer = Indexer::default();
     while let Some(engine) = search.engine().filter(|engine| !engine.is_closed()) {
+        watchdog::progress();
         // A panic leaves its index marked as torn, so that it is rebuilt.
         let round = catch_unwind(AssertUnwindSafe(|| indexer.round(search, &engine)));
         drop(engine);
