@@ -15,6 +15,9 @@ use crate::stored::RESULT_TOO_LARGE;
 /// Up to this many elements are drawn one by one. For more, all elements may be collected first.
 const MAX_SINGLE_DRAWS: usize = 8;
 
+/// Draws for each distinct element, of which two thirds succeed, before a pass chooses the rest.
+const MAX_DRAWS_PER_ELEMENT: usize = 32;
+
 /// Maximum draws from a value with pages on a normal scheduler. Each may restart the command.
 pub const MAX_PAGED_DRAWS: usize = 8;
 
@@ -90,6 +93,11 @@ pub trait Population<E> {
     /// A function that draws any element, each with the same probability.
     fn draws(&self) -> impl Fn(&mut SampleRng) -> Option<E>;
 
+    /// Whether a pass over all elements is cheaper than this many draws, even if they are few.
+    fn prefers_pass(&self, _draws: usize) -> bool {
+        false
+    }
+
     /// Visits all elements.
     fn for_each(&self, visit: impl FnMut(E));
 
@@ -137,29 +145,70 @@ pub fn sample_within<E: Copy, U: Population<E>>(
 ) -> Outcome {
     let len = urn.size();
     match count {
-        Count::Distinct(count) if count.saturating_mul(3) > len => {
-            let (mut wanted, mut left) = (count.min(len), len);
-            let is_chosen = || {
-                let is_chosen = rng.below(left) < wanted;
-                (wanted, left) = (wanted - usize::from(is_chosen), left.saturating_sub(1));
-                is_chosen
-            };
-            urn.select(is_chosen, |element| _ = visit(element));
+        Count::Distinct(count) if count.saturating_mul(3) > len || urn.prefers_pass(count) => {
+            urn.select(chooser(count.min(len), len, rng), |element| _ = visit(element));
             Ok(())
         }
         Count::Distinct(count) => {
-            let mut drawn = HashSet::with_capacity_and_hasher(count, Keyed);
-            let draw = urn.draws();
-            while drawn.len() < count {
-                let Some(element) = draw(rng) else { break };
-                if drawn.insert(U::identity(&element)) {
-                    visit(element);
-                }
-            }
+            draw_distinct(urn, count, rng, visit);
             Ok(())
         }
         Count::Repeated(count) => repeat(max_bytes, urn, count, rng, visit),
     }
+}
+
+/// A function that accepts `wanted` of its next `left` calls, each with the same probability.
+fn chooser(mut wanted: usize, mut left: usize, rng: &mut SampleRng) -> impl FnMut() -> bool {
+    move || {
+        let is_chosen = rng.below(left) < wanted;
+        wanted -= usize::from(is_chosen);
+        left = left.saturating_sub(1);
+        is_chosen
+    }
+}
+
+fn draw_distinct<E: Copy, U: Population<E>>(
+    urn: &U,
+    count: usize,
+    rng: &mut SampleRng,
+    mut visit: impl FnMut(E) -> usize,
+) {
+    let mut drawn = HashSet::with_capacity_and_hasher(count, Keyed);
+    let draw = urn.draws();
+    let mut draws_left = count.saturating_mul(MAX_DRAWS_PER_ELEMENT);
+    while drawn.len() < count && draws_left > 0 {
+        draws_left -= 1;
+        // Its page cannot be read, which fails the command.
+        let Some(element) = draw(rng) else { return };
+        if drawn.insert(U::identity(&element)) {
+            visit(element);
+        }
+    }
+    if drawn.len() < count {
+        let mut is_chosen = chooser(count - drawn.len(), urn.size() - drawn.len(), rng);
+        urn.for_each(|element| {
+            if !drawn.contains(&U::identity(&element)) && is_chosen() {
+                visit(element);
+            }
+        });
+    }
+}
+
+/// Draws `count` elements, which may repeat, in one pass that copies no others out of pages.
+fn draw_in_pass<E: Copy>(urn: &impl Population<E>, count: usize, rng: &mut SampleRng) -> Vec<E> {
+    let len = urn.size();
+    let ranks: Vec<usize> = (0..count).map(|_| rng.below(len)).collect();
+    let mut distinct = ranks.clone();
+    distinct.sort_unstable();
+    distinct.dedup();
+    let mut passed = 0;
+    let is_chosen = || {
+        passed += 1;
+        distinct.binary_search(&(passed - 1)).is_ok()
+    };
+    let mut chosen = Vec::with_capacity(distinct.len());
+    urn.select(is_chosen, |element| chosen.push(element));
+    ranks.iter().map_while(|rank| chosen.get(distinct.binary_search(rank).ok()?).copied()).collect()
 }
 
 fn repeat<E: Copy, U: Population<E>>(
@@ -174,15 +223,19 @@ fn repeat<E: Copy, U: Population<E>>(
         return Err(if max_bytes.is_some() { RESULT_TOO_LARGE } else { OUT_OF_RANGE });
     }
     let mut all = Vec::new();
+    let mut drawn = None;
     if count > MAX_SINGLE_DRAWS && urn.size() / 3 < count {
         urn.for_each(|element| all.push(element));
+    } else if urn.prefers_pass(count) {
+        drawn = Some(draw_in_pass(urn, count, rng).into_iter());
     }
     let draw = all.is_empty().then(|| urn.draws());
     let mut written = 0;
     for _ in 0..count {
-        let element = match &draw {
-            Some(draw) => draw(rng),
-            None => all.get(rng.below(all.len())).copied(),
+        let element = match (&mut drawn, &draw) {
+            (Some(drawn), _) => drawn.next(),
+            (None, Some(draw)) => draw(rng),
+            (None, None) => all.get(rng.below(all.len())).copied(),
         };
         let Some(element) = element else { break };
         match visit(element) {
@@ -246,6 +299,40 @@ mod tests {
             let spread = 6.0 * expected.sqrt();
             assert!(counts.iter().all(|&n| (f64::from(n) - expected).abs() <= spread));
         }
+    }
+
+    /// Ten numbers, of which draws give only the first.
+    struct Stuck;
+
+    impl Population<usize> for Stuck {
+        type Identity = usize;
+
+        fn size(&self) -> usize {
+            10
+        }
+
+        fn draws(&self) -> impl Fn(&mut SampleRng) -> Option<usize> {
+            |_| Some(0)
+        }
+
+        fn for_each(&self, visit: impl FnMut(usize)) {
+            (0..10).for_each(visit);
+        }
+
+        fn identity(element: &usize) -> usize {
+            *element
+        }
+    }
+
+    #[test]
+    fn a_distinct_sample_is_completed_although_draws_keep_repeating() {
+        let mut drawn = Vec::new();
+        let visit = |number| {
+            drawn.push(number);
+            1
+        };
+        sample(&Stuck, Count::Distinct(3), &mut SampleRng::new(1), visit).expect("short");
+        assert!(matches!(drawn[..], [0, second, third] if 0 < second && second < third));
     }
 
     #[test]

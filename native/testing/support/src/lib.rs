@@ -7,6 +7,7 @@ mod redis;
 mod seeds;
 mod skips;
 mod temp;
+mod uniform;
 mod waiting;
 
 pub use captured_log::CapturedLog;
@@ -15,4 +16,5 @@ pub use redis::RedisServer;
 pub use seeds::{first_seed, from_env, rounds, seeds};
 pub use skips::skip;
 pub use temp::TempDir;
+pub use uniform::assert_uniform;
 pub use waiting::{Deadline, Receive, TIMEOUT, eventually, wait_for};

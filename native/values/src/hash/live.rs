@@ -240,6 +240,11 @@ impl<'a> Live<'a> {
         }
     }
 
+    /// Whether so many fields have expired that [`Live::random`] often needs a full scan.
+    pub fn is_mostly_expired(&self) -> bool {
+        self.may_expire() && self.len() < self.stored() / (MAX_DRAWS / 8)
+    }
+
     /// A uniformly random field; `None` if there is none.
     pub fn random(&self, rng: &mut SampleRng) -> Option<(&'a [u8], Field<'a>)> {
         for _ in 0..MAX_DRAWS {

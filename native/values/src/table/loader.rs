@@ -50,7 +50,7 @@ impl Loader {
     pub(crate) fn finish(self) -> Table {
         let Loader { chunks, len, weight, content } = self;
         debug_assert_eq!(chunks.len(), weight.div_ceil(CHUNK_WEIGHT).max(1));
-        let mut table = Table { segments: Vec::new(), chunks: 0, len, weight, content, heap: 0 };
+        let mut table = Table { len, weight, content, ..Table::without_chunks() };
         for chunk in chunks {
             table.push_chunk(chunk);
         }

@@ -15,6 +15,7 @@
 
 mod chunk;
 mod hash;
+mod lengths;
 mod loader;
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,7 @@ use triomphe::Arc;
 
 use chunk::{Chunk, weight};
 use hash::{Hash, POSITION_BITS};
+use lengths::Lengths;
 
 pub(crate) use chunk::nth_by_hash;
 pub use hash::{Keyed, are_distinct};
@@ -49,6 +51,7 @@ pub struct Table {
     /// All but the last are full.
     segments: Vec<Arc<Vec<Chunk>>>,
     chunks: usize,
+    lengths: Lengths,
     len: usize,
     weight: usize,
     content: usize,
@@ -64,10 +67,14 @@ impl Default for Table {
 impl Table {
     /// A table without entries.
     pub fn new() -> Table {
-        let mut table =
-            Table { segments: Vec::new(), chunks: 0, len: 0, weight: 0, content: 0, heap: 0 };
+        let mut table = Table::without_chunks();
         table.push_chunk(Chunk::default());
         table
+    }
+
+    fn without_chunks() -> Table {
+        let lengths = Lengths::default();
+        Table { segments: Vec::new(), chunks: 0, lengths, len: 0, weight: 0, content: 0, heap: 0 }
     }
 
     /// Number of entries.
@@ -91,7 +98,8 @@ impl Table {
     /// Memory that it takes, in bytes.
     #[inline]
     pub fn heap_bytes(&self) -> usize {
-        self.heap + self.segments.capacity() * (size_of::<Arc<Vec<Chunk>>>() + 48)
+        let segments = self.segments.capacity() * (size_of::<Arc<Vec<Chunk>>>() + 48);
+        self.heap + segments + self.lengths.heap_bytes()
     }
 
     /// The payload of a key.
@@ -232,20 +240,25 @@ impl Table {
     /// A uniformly random entry; `None` if there is none.
     ///
     /// Uses rejection sampling: draws a chunk and a rank below a bound until the chunk has that
-    /// rank. The bound is four times the average number of entries. A chunk exceeds it with a
-    /// probability below 10^-6, even where chunks have few entries.
+    /// rank. The bound comes from the largest chunk, because a few chunks have all entries of a
+    /// table that holds part of a scan. After as many tries as there are chunks, it counts entries.
     pub fn random(&self, rng: &mut SampleRng) -> Option<(&[u8], &[u8])> {
-        if self.is_empty() {
-            return None;
-        }
-        let bound = self.len.min(4 * self.len.div_ceil(self.chunks));
-        loop {
+        let bound = self.len.min(self.lengths.bound());
+        for _ in 0..self.chunks {
             let chunk = self.chunk(rng.below(self.chunks));
             let rank = rng.below(bound);
             if rank < chunk.len() {
                 return Some(chunk.entry(chunk.nth(rank)));
             }
         }
+        let mut rank = rng.below(self.len);
+        for chunk in self.segments.iter().flat_map(|segment| segment.iter()) {
+            if rank < chunk.len() {
+                return Some(chunk.entry(chunk.nth(rank)));
+            }
+            rank -= chunk.len();
+        }
+        None
     }
 
     /// Passes about `count` entries from `cursor` on to `visit`, and returns the next cursor, 0 at
@@ -327,8 +340,11 @@ impl Table {
     fn change(&mut self, index: usize, change: impl FnOnce(&mut Chunk)) {
         let chunk = self.chunk_mut(index);
         let before = chunk.heap_bytes();
+        let old_len = chunk.len();
         change(chunk);
         let after = chunk.heap_bytes();
+        let new_len = chunk.len();
+        self.lengths.change(old_len, new_len);
         self.heap = self.heap - before + after;
     }
 
@@ -362,12 +378,14 @@ impl Table {
         }
         self.chunks -= 1;
         self.heap -= chunk.heap_bytes();
+        self.lengths.remove(chunk.len());
         let level = self.chunks.ilog2();
         self.change(self.chunks - (1 << level), |into| into.absorb(&chunk));
     }
 
     fn push_chunk(&mut self, chunk: Chunk) {
         self.heap += chunk.heap_bytes();
+        self.lengths.add(chunk.len());
         if self.chunks.is_multiple_of(SEGMENT) {
             self.segments.push(Arc::default());
         }

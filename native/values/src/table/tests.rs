@@ -33,6 +33,8 @@ fn check_sums(table: &Table) {
     assert_eq!(table.iter().map(|(k, p)| weight(k, p)).sum::<usize>(), table.weight);
     let heap: usize = (0..table.chunks).map(|index| table.chunk(index).heap_bytes()).sum();
     assert_eq!(heap, table.heap);
+    let longest = (0..table.chunks).map(|index| table.chunk(index).len()).max().expect("one");
+    assert_eq!(table.lengths.bound(), (longest + 1).next_power_of_two());
     assert_eq!(table.segments.iter().map(|segment| segment.len()).sum::<usize>(), table.chunks);
     assert_eq!(table.chunks, table.weight.div_ceil(CHUNK_WEIGHT).max(1));
 }
@@ -194,6 +196,25 @@ fn every_entry_is_drawn_about_equally_often() {
         assert!(chi <= mean + 6.0 * (2.0 * mean).sqrt(), "{len} entries: {chi}");
     }
     assert!(Table::new().random(&mut SampleRng::new(1)).is_none());
+}
+
+#[test]
+fn draws_are_uniform_in_a_table_that_holds_part_of_a_scan() {
+    let mut thinned = filled(0..20_000);
+    let keys = scanned(&mut thinned, 500, |_| ());
+    let (removed, left) = keys.split_at(keys.len() - 1_000);
+    removed.iter().for_each(|key| assert!(thinned.remove(key)));
+    let mut copied = Table::new();
+    left.iter().for_each(|key| assert!(copied.insert(key, b"payload")));
+    check_sums(&thinned);
+    let mut rngs = [SampleRng::new(1), SampleRng::new(1)];
+    let mut counts = HashMap::new();
+    for _ in 0..10 * left.len() {
+        let drawn = thinned.random(&mut rngs[0]).expect("not empty");
+        assert_eq!(copied.random(&mut rngs[1]), Some(drawn));
+        *counts.entry(drawn.0).or_insert(0u32) += 1;
+    }
+    ferric_test_support::assert_uniform("draws", counts.into_values(), left.len());
 }
 
 #[test]

@@ -206,6 +206,10 @@ impl<'a> Population<(&'a [u8], Field<'a>)> for Live<'a> {
         |rng| Live::random(self, rng)
     }
 
+    fn prefers_pass(&self, draws: usize) -> bool {
+        draws > 1 && self.is_mostly_expired()
+    }
+
     fn for_each(&self, mut visit: impl FnMut((&'a [u8], Field<'a>))) {
         Live::for_each(self, |name, field| visit((name, field)));
     }

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use ferric_engine::NameFilter;
+use ferric_engine::{Access, NameFilter, ReadError};
 use ferric_values::pattern::{is_option, matches};
+use ferric_values::rng::SampleRng;
 use ferric_values::type_name;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::context::{Args, Context, KeyFilter};
 use crate::families::element_scan::{parse_count, parse_cursor};
@@ -15,8 +17,8 @@ use crate::stored::MAX_KEYS;
 /// Number of keys that KEYS visits per step, so that it holds no shard for long.
 const KEYS_PER_STEP: usize = 1024;
 
-/// How often RANDOMKEY draws again after a key of another group.
-const MAX_DRAWS: u32 = 16;
+/// How often RANDOMKEY draws again after a key of another group, before it visits all keys.
+const MAX_DRAWS: u32 = 1000;
 
 /// Maximum pattern-matching steps per SCAN on a normal scheduler.
 const MAX_STEPS: usize = 150_000;
@@ -59,34 +61,61 @@ pub fn scan(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 /// `RANDOMKEY`
 pub fn randomkey(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     let mut key = ctx.access.random(ctx.db, ctx.seed)?;
-    if let Some(is_owned) = ctx.caller.owned_keys()
+    let is_owned = ctx.caller.owned_keys();
+    if let Some(is_owned) = &is_owned
         && key.as_ref().is_some_and(|key| !is_owned(key))
     {
-        key = random_owned_key(ctx, &is_owned)?;
+        key = draw_owned_key(ctx, is_owned)?;
+    }
+    // Nearly all keys may have expired, or belong to another group.
+    if key.is_none() && ctx.access.try_len(ctx.db).map_err(ReadError::from)? > 0 {
+        key = choose_among_all(ctx, is_owned.as_ref())?;
     }
     ctx.reply.bulk_or_null(key);
     Ok(())
 }
 
-/// Draws again, and in the end takes any key, because nearly all may belong to another group.
-fn random_owned_key(
+/// Draws again until a key belongs to this group. `None` if the draws find none.
+fn draw_owned_key(
     ctx: &mut Context<'_, '_>,
     is_owned: &KeyFilter,
 ) -> Result<Option<Vec<u8>>, Fault> {
     ctx.move_to_worker()?;
-    for draw in 1..=MAX_DRAWS {
-        let key = ctx.access.random(ctx.db, ctx.seed.rotate_left(3 * draw) ^ u64::from(draw))?;
+    let db = ctx.db;
+    let may_block = ctx.access.may_block();
+    let mut rng = SampleRng::new(!ctx.seed);
+    for _ in 0..MAX_DRAWS {
+        let seed = rng.bits();
+        let draw = |access: &mut Access<'_>| access.random(db, seed);
+        // A restart for each cold key would repeat all earlier draws.
+        let key = ctx.access.retry_while(|error| may_block && *error == ReadError::Cold, draw)?;
         if key.as_ref().is_none_or(|key| is_owned(key)) {
             return Ok(key);
         }
     }
-    let (mut found, mut cursor) = (None, 0);
+    Ok(None)
+}
+
+/// The key with the lowest seeded hash, which is fair although a scan may visit keys twice.
+fn choose_among_all(
+    ctx: &mut Context<'_, '_>,
+    is_owned: Option<&KeyFilter>,
+) -> Result<Option<Vec<u8>>, Fault> {
+    ctx.move_to_worker()?;
+    let seed = ctx.seed;
+    let mut lowest = u64::MAX;
+    let mut chosen = None;
+    let mut cursor = 0;
     loop {
         cursor = ctx.access.scan_names(ctx.db, cursor, KEYS_PER_STEP, &mut |key, _| {
-            found = found.take().or_else(|| is_owned(key).then(|| key.to_vec()));
+            let hash = xxh3_64_with_seed(key, seed);
+            if hash <= lowest && is_owned.is_none_or(|is_owned| is_owned(key)) {
+                lowest = hash;
+                chosen = Some(key.to_vec());
+            }
         })?;
-        if cursor == 0 || found.is_some() {
-            return Ok(found);
+        if cursor == 0 {
+            return Ok(chosen);
         }
     }
 }

@@ -15,6 +15,7 @@
 
 mod cell;
 mod directory;
+mod draw;
 mod leaf;
 mod scan;
 mod size;

@@ -214,6 +214,24 @@ fn a_scan_of_few_entries_ends_with_the_last_ones() {
 }
 
 #[test]
+fn draws_are_uniform_after_a_scan_has_removed_most_entries() {
+    let mut index = index_of(0..20_000);
+    let mut cursor = 0;
+    // What remains is one whole table, and a part of another.
+    while index.len() > 3_000 {
+        let mut found = Vec::new();
+        (cursor, _) = index.scan(cursor, 100, |slot| found.push(slot.address() / 8 - 1));
+        found.into_iter().for_each(|n| index.remove(find(&index, n).expect("inserted")));
+    }
+    let mut rng = fastrand::Rng::with_seed(1);
+    let mut counts: HashMap<u64, u32> = HashMap::default();
+    for _ in 0..10 * index.len() {
+        *counts.entry(index.random(rng.u64(..)).expect("not empty").address()).or_default() += 1;
+    }
+    ferric_test_support::assert_uniform("draws", counts.into_values(), index.len() as usize);
+}
+
+#[test]
 fn random_finds_the_last_key() {
     let mut index = index_of(0..20_000);
     for n in 0..19_999 {

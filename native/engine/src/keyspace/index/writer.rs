@@ -16,8 +16,6 @@ use crate::base::sync::pin;
 /// Maximum directory entries per table. Beyond it, tables grow instead of being split. Evenly
 /// spread hashes stay far below it.
 const MAX_ENTRIES_PER_TABLE: usize = 16;
-/// Maximum tables searched for a sample. Several are needed because `due` may be stale.
-const SAMPLED_TABLES: usize = 16;
 /// The `due` value of a table in which nothing expires.
 pub(crate) const NEVER: u32 = u32::MAX;
 
@@ -190,7 +188,7 @@ impl Index {
         Some((SlotPosition { table: table.number(), at: at as u32 }, slot))
     }
 
-    fn table(&self, number: u32) -> &Table {
+    pub(super) fn table(&self, number: u32) -> &Table {
         self.leaves[number as usize].table()
     }
 
@@ -450,51 +448,9 @@ impl Index {
         table.cells().len()
     }
 
-    /// Visits up to `max` adjacent entries of one table, from a position chosen by `random`. With
-    /// `expiring`, it visits only keys that have their own expiry, and may miss them if they are
-    /// rare.
-    pub(crate) fn sample(&self, random: u64, max: usize, expiring: bool, visit: impl FnMut(Slot)) {
-        let Some(directory) = self.directory() else { return };
-        let from = directory.prefix((random >> 33) as u32);
-        let from = self.table_at(directory, from).number() as usize;
-        let may_have = |&number: &usize| {
-            if expiring { self.due[number] != NEVER } else { self.leaves[number].live() > 0 }
-        };
-        let is_wanted = |slot: &Slot| slot.is_live() && (!expiring || slot.has_own_expiry());
-        let sample = (from..self.leaves.len())
-            .chain(0..from)
-            .filter(may_have)
-            .take(SAMPLED_TABLES)
-            .map(|number| {
-                let cells = self.leaves[number].table().cells();
-                let (before, behind) = cells.split_at(random as usize % cells.len());
-                behind.iter().chain(before).map(Cell::load).filter(is_wanted).take(max)
-            })
-            .find_map(|entries| {
-                let mut entries = entries.peekable();
-                entries.peek().is_some().then_some(entries)
-            });
-        sample.into_iter().flatten().for_each(visit);
-    }
-
-    /// A live entry near a position chosen by `random`, if the index is not empty.
-    pub(crate) fn random(&self, random: u64) -> Option<Slot> {
-        if self.len == 0 {
-            return None;
-        }
-        let directory = self.directory()?;
-        // Tables fill evenly, but young ones are small: choose by prefix, then walk on.
-        let start = directory.prefix((random >> 33) as u32);
-        (0..directory.len())
-            .map(|step| self.table_at(directory, (start + step) % directory.len()))
-            .find(|table| self.leaves[table.number() as usize].live() > 0)
-            .and_then(|table| {
-                let cells = table.cells();
-                let first = random as usize % cells.len();
-                (0..cells.len())
-                    .map(|step| cells[(first + step) % cells.len()].load())
-                    .find(|slot| slot.is_live())
-            })
+    /// The number of a table's entries. With `expiring`, it is 0 if none of them expires.
+    pub(super) fn candidates(&self, number: usize, expiring: bool) -> u64 {
+        if expiring && self.due[number] == NEVER { 0 } else { self.leaves[number].live().into() }
     }
 }
 

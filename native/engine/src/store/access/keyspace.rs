@@ -450,29 +450,26 @@ impl Access<'_> {
         !is_over
     }
 
-    /// A random live key; `seed` determines the choice.
+    /// A uniformly random live key; `seed` determines the choice. `None` if there is none, or if
+    /// they are so rare among expired keys that only a scan would find one.
     ///
     /// # Errors
     /// The key that was chosen is not in memory, or damaged.
     pub fn random(&mut self, space: u16, seed: u64) -> Result<Option<Vec<u8>>, ReadError> {
-        let mut rng = seed | 1;
+        let mut rng = fastrand::Rng::with_seed(seed);
         let pending = self.pending_of(space);
         let PendingSpace { space, live, .. } = pending;
         for _ in 0..RANDOM_TRIES {
-            // splitmix64 (Steele, Lea, Flood, OOPSLA 2014).
-            rng = rng.wrapping_add(0x9e37_79b9_7f4a_7c15);
-            let mut mixed = (rng ^ (rng >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-            mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-            let further = mixed ^ (mixed >> 31);
             let stored = self.without_timeout(|access| access.stored_len(pending)).unwrap_or(0);
             if stored + live == 0 {
                 break;
             }
-            let rank = mixed % (stored + live);
+            // Unlike a remainder, this hardly moves when keys are added before a restart.
+            let rank = rng.u64(..stored + live);
             if rank >= stored {
                 return Ok(self.live_pending(space, rank - stored));
             }
-            if let Some(key) = self.random_at(space, rank, further)?
+            if let Some(key) = self.random_at(space, rank, rng.u64(..))?
                 && !self.is_pending(space, &key)
             {
                 // The key may have been written after the keys were counted.
@@ -482,7 +479,7 @@ impl Access<'_> {
         }
         // No key whose deletion is not durable can have been drawn.
         self.depend_on_tail();
-        Ok(self.live_pending(space, 0))
+        Ok(None)
     }
 
     /// A random live key of the shard that holds the `rank`-th key.

@@ -7,6 +7,7 @@ use super::{Access, Key, Locked};
 use crate::format::error::{Contended, ReadError};
 use crate::keyspace::index::Slot;
 use crate::keyspace::missing::Part;
+use crate::keyspace::shard::Space;
 use crate::keyspace::size_bound::MAX_SLACK_BYTES;
 use crate::keyspace::usage::{FIRST_COUNT, frequency};
 
@@ -93,7 +94,13 @@ impl Access<'_> {
     ) -> Result<Option<Victim>, Contended> {
         self.release_kept();
         let (core, now_s) = (self.core, self.now_s);
-        let (first, seed) = (fastrand::usize(..core.keyspace.shards().len()), fastrand::u64(..));
+        let count = |space: u16, part: &Space| match expiring {
+            _ if !is_evictable(space) => 0,
+            true => part.ends.given,
+            false => part.index.len(),
+        };
+        let first = self.draw_shard(&count)?;
+        let seed = fastrand::u64(..);
         let mut candidates = 0;
         let mut best: Option<(u32, Victim)> = None;
         for number in (first..core.keyspace.shards().len()).chain(0..first) {
@@ -102,10 +109,11 @@ impl Access<'_> {
                 locked => locked?,
             };
             for (space, part) in (0..core.reserved_space()).zip(&shard.spaces) {
-                if expiring && part.ends.given == 0 || !is_evictable(space) {
+                let in_space = count(space, part);
+                if in_space == 0 {
                     continue;
                 }
-                candidates += if expiring { part.ends.given } else { part.index.len() };
+                candidates += in_space;
                 part.index.sample(seed, samples, expiring, |slot| {
                     // A damaged entry whose key is unknown cannot be deleted.
                     if shard.corrupt_values.get(slot.address()).is_some_and(|it| it.name.is_none())
@@ -128,6 +136,29 @@ impl Access<'_> {
             None if candidates > 0 => Err(Contended),
             best => Ok(best.map(|(_, victim)| victim)),
         }
+    }
+
+    /// A shard, with a probability in proportion to its candidates: a scan that deletes keys leaves
+    /// some shards full and others empty. Counting them all would take every lock, so this takes
+    /// one step of a random walk with that distribution (Metropolis et al., 1953).
+    fn draw_shard(&mut self, count: &dyn Fn(u16, &Space) -> u64) -> Result<usize, Contended> {
+        let core = self.core;
+        let candidates_of = |number: usize| -> Result<u64, Contended> {
+            let shard = self.wait_for(number as u16)?;
+            let spaces = (0..core.reserved_space()).zip(&shard.spaces);
+            Ok(spaces.map(|(space, part)| count(space, part)).sum())
+        };
+        let position = core.keyspace.evicting_shard();
+        let current = position.load(Relaxed);
+        let proposed = fastrand::usize(..core.keyspace.shards().len());
+        let offered = candidates_of(proposed)?;
+        // A shard that stays locked must not hold the walk.
+        let held = candidates_of(current).unwrap_or(0);
+        if offered < held && fastrand::u64(..held) >= offered {
+            return Ok(current);
+        }
+        position.store(proposed, Relaxed);
+        Ok(proposed)
     }
 
     /// The key of a victim; `None` if the entry has changed since.

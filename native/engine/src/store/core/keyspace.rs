@@ -1,6 +1,7 @@
 //! The shards, and how a key finds its shard.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use crossbeam_utils::CachePadded;
 use ferric_runtime::sync::RwLock;
@@ -22,6 +23,7 @@ pub(crate) struct Keyspace {
     sizes: Box<[Arc<DataSize>]>,
     size_bound: Arc<SizeBound>,
     key_queue: Box<CachePadded<KeyQueue>>,
+    evicting_shard: Box<CachePadded<AtomicUsize>>,
     spaces: KeySpaces,
     hash_seed: u64,
     /// See [`Options::route`].
@@ -42,6 +44,7 @@ impl Keyspace {
         Keyspace {
             size_bound,
             key_queue: Box::default(),
+            evicting_shard: Box::default(),
             views: shards.iter_mut().map(Shard::publish).collect(),
             sizes: shards.iter().map(|shard| Arc::clone(shard.live.size())).collect(),
             shards: shards
@@ -89,6 +92,11 @@ impl Keyspace {
     #[inline]
     pub(crate) fn usage(&self) -> &Usage {
         &self.usage
+    }
+
+    /// The number of the shard in which eviction has last begun to sample.
+    pub(crate) fn evicting_shard(&self) -> &AtomicUsize {
+        &self.evicting_shard
     }
 
     #[inline]

@@ -3,6 +3,7 @@
 mod background;
 mod cold;
 mod embedded;
+mod fairness;
 mod field_expiry;
 mod full_disk;
 mod groups;
