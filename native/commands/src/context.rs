@@ -247,9 +247,11 @@ impl<'c, C: ?Sized> Context<'c, '_, C> {
     ///
     /// # Errors
     /// [`Rerun::Cold`] where waiting would delay other clients: on a normal scheduler, and in a
-    /// transaction that has not been allowed to wait.
+    /// transaction that has not been allowed to wait. Also after too many attempts, so that the
+    /// executor sees a command that keeps reading.
     pub fn wait_for_disk(&mut self, attempt: u32) -> Outcome {
-        if !self.long || !self.access.may_block() {
+        const MAX_ATTEMPTS: u32 = 1_000;
+        if !self.long || !self.access.may_block() || attempt >= MAX_ATTEMPTS {
             return Err(Fault::Rerun(Rerun::Cold));
         }
         self.access.wait_for_missing(attempt);

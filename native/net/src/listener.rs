@@ -16,6 +16,10 @@ use crate::platform::{Os, Platform};
 /// When to try again after a failed accept, for instance because too many files are open.
 pub(crate) const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
+/// Consecutive failures that are put down to single clients. A socket that has stopped listening
+/// reports one of the same errors for ever.
+const MAX_CLIENT_ERRORS: u32 = 64;
+
 /// A listening socket, which does not block.
 pub(crate) enum Listener {
     Tcp(TcpListener),
@@ -57,8 +61,9 @@ impl Listener {
     /// The next client, if there is one.
     ///
     /// # Errors
-    /// Resources are exhausted, for instance file descriptors.
+    /// Resources are exhausted, for instance file descriptors, or the socket no longer listens.
     pub(crate) fn accept(&self) -> io::Result<Option<(Socket, Peer)>> {
+        let mut failures = 0;
         loop {
             let accepted = match self {
                 Listener::Tcp(listener) => listener.accept().and_then(|(stream, address)| {
@@ -76,7 +81,9 @@ impl Listener {
                 Ok(client) => return Ok(Some(client)),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(None),
                 // The client has already disconnected.
-                Err(error) if is_client_error(&error) => {}
+                Err(error) if is_client_error(&error) && failures < MAX_CLIENT_ERRORS => {
+                    failures += 1;
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -129,6 +136,15 @@ fn is_loopback(ip: IpAddr) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn accepting_on_a_socket_that_has_stopped_listening_fails() {
+        let socket = Socket::from(std::net::TcpListener::bind("127.0.0.1:0").expect("a port"));
+        socket.shutdown(std::net::Shutdown::Read).expect("it listens");
+        let listener = Listener::new(socket.into()).expect("a socket");
+        assert_eq!(listener.accept().err().map(|it| it.kind()), Some(ErrorKind::InvalidInput));
+    }
 
     #[test]
     fn addresses_are_shown_as_people_write_them() {

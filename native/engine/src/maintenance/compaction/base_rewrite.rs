@@ -88,13 +88,14 @@ pub(super) fn rewrite_shared(
     // Shards are scanned one by one, so a value that moves between keys meanwhile could be missed
     // in all of them.
     let _leaving = SharingBlock::announce(core, inputs);
-    loop {
+    for _ in 0..MAX_ATTEMPTS {
         let values = sharing(core, inputs, |_| true);
         if values.is_empty() {
             return Ok(());
         }
         rewrite_bases(core, &values, inputs, throttle)?;
     }
+    Err(CompactionError::Unwritten.into())
 }
 
 /// While this guard lives, no other key can receive a value that has records in the given segments.

@@ -134,6 +134,8 @@ impl Access<'_> {
         let records = records.map_err(ApplyError::BrokenChain)?;
         let shard = self.core.shard_of(bytes);
         let any = self.key(0, shard, bytes);
+        // What has been fetched stays, so that reads which depend on each other come to an end.
+        let mut waits = 0;
         loop {
             let mut locked = self.lock(&any);
             let Some(space) = locked.space_with(header.space) else { return Ok(()) };
@@ -146,7 +148,8 @@ impl Access<'_> {
                 }
                 Err(ReadError::Cold) => {
                     drop(locked);
-                    self.wait_for_missing(0);
+                    self.wait_for_missing(waits);
+                    waits += 1;
                 }
                 Err(ReadError::Unavailable) => {
                     drop(locked);
