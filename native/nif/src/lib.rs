@@ -12,6 +12,7 @@ mod cloud_tier;
 mod cluster;
 mod errors;
 mod execute;
+mod exits;
 mod json;
 mod logging;
 mod long_calls;

@@ -6,23 +6,22 @@ use std::time::Duration;
 
 use ferric_net::{Host, Network, Options};
 use rustler::types::LocalPid;
-use rustler::{Atom, Encoder, Env, Monitor, Resource, ResourceArc, Term};
+use rustler::{Atom, Encoder, Env, Resource, ResourceArc, Term};
 
+use crate::exits::ExitHook;
 use crate::store::Store;
 use crate::{atoms, waiting};
 
 /// The network threads of one listener process.
-pub(crate) struct Clients(pub(crate) Network);
+pub(crate) struct Clients {
+    pub network: Arc<Network>,
+    /// Without it, the clients of a listener that has crashed would stay connected while any
+    /// reference to this resource remains.
+    _exit_hook: ExitHook,
+}
 
 #[rustler::resource_impl]
-impl Resource for Clients {
-    const IMPLEMENTS_DOWN: bool = true;
-
-    /// The listener process has exited without stopping the threads.
-    fn down<'a>(&'a self, _env: Env<'a>, _pid: LocalPid, _monitor: Monitor) {
-        self.0.end();
-    }
-}
+impl Resource for Clients {}
 
 /// Reports events from the network threads to the Erlang VM.
 struct Vm {
@@ -57,11 +56,12 @@ fn network(env: Env<'_>, store: ResourceArc<Store>) -> Term<'_> {
     match Network::start(server, Arc::new(host), Options::default()) {
         Err(error) => (atoms::error(), error.to_string()).encode(env),
         Ok(network) => {
-            let clients = ResourceArc::new(Clients(network));
-            // Without the monitor, clients would stay connected until another listener replaces
-            // this one.
-            let _ = env.monitor(&clients, &listener);
-            (atoms::ok(), clients).encode(env)
+            let network = Arc::new(network);
+            let ended = Arc::clone(&network);
+            let Some(hook) = ExitHook::new(env, move |_| ended.end()) else {
+                return atoms::ended().encode(env);
+            };
+            (atoms::ok(), ResourceArc::new(Clients { network, _exit_hook: hook })).encode(env)
         }
     }
 }
@@ -69,7 +69,7 @@ fn network(env: Env<'_>, store: ResourceArc<Store>) -> Term<'_> {
 /// Accepts clients on a listening socket. The caller may close its descriptor afterwards.
 #[rustler::nif]
 fn serve(clients: ResourceArc<Clients>, fd: RawFd) -> Result<Atom, String> {
-    let served = duplicate(fd).and_then(|socket| clients.0.listen(socket));
+    let served = duplicate(fd).and_then(|socket| clients.network.listen(socket));
     served.map(|()| atoms::ok()).map_err(|error| error.to_string())
 }
 
@@ -89,6 +89,6 @@ pub(crate) fn duplicate(fd: RawFd) -> std::io::Result<OwnedFd> {
 /// Closes each connection once its command has finished, and returns when all are closed.
 #[rustler::nif(schedule = "DirtyIo")]
 fn network_stop(clients: ResourceArc<Clients>, timeout_ms: u64) -> Atom {
-    clients.0.stop(Duration::from_millis(timeout_ms));
+    clients.network.stop(Duration::from_millis(timeout_ms));
     atoms::ok()
 }

@@ -11,11 +11,11 @@ use ferric_server::clients::{self, Peer, Transport};
 use ferric_server::errors::OwnError;
 use ferric_server::{Server, Session};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
-use rustler::types::LocalPid;
 use rustler::{
-    Atom, Encoder, Env, Error, Monitor, NifMap, NifResult, OwnedEnv, Resource, ResourceArc, Term,
+    Atom, Encoder, Env, Error, NifMap, NifResult, OwnedEnv, Resource, ResourceArc, Term,
 };
 
+use crate::exits::ExitHook;
 use crate::store::Store;
 use crate::waiting::WaitCondition;
 use crate::{atoms, waiting};
@@ -53,6 +53,8 @@ pub(crate) struct Client {
     /// `None` once the session has ended.
     state: Mutex<Option<SessionState>>,
     has_ended: AtomicBool,
+    /// Ends the session with its process, and keeps this resource alive until it is taken.
+    exit_hook: Mutex<Option<ExitHook>>,
 }
 
 /// A session and its reply buffer.
@@ -68,13 +70,7 @@ pub(crate) struct SessionState {
 }
 
 #[rustler::resource_impl]
-impl Resource for Client {
-    const IMPLEMENTS_DOWN: bool = true;
-
-    fn down<'a>(&'a self, env: Env<'a>, _pid: LocalPid, _monitor: Monitor) {
-        self.end(env);
-    }
-}
+impl Resource for Client {}
 
 impl Client {
     /// The session, or `None` if it has ended.
@@ -105,6 +101,7 @@ impl Client {
             return;
         }
         self.store.sessions.remove(self.id);
+        self.exit_hook.lock().take();
         self.release_if_ended(env);
         if let Some(shared) = self.shared.upgrade() {
             shared.kill();
@@ -151,6 +148,8 @@ impl Sessions {
             let ended = state.take_if(|state| !state.session.has_pending_outcome());
             if let Some(state) = &mut *state {
                 state.closed_server = Some(Arc::clone(server));
+            } else {
+                client.exit_hook.lock().take();
             }
             drop(state);
             drop(ended);
@@ -188,8 +187,14 @@ fn session<'a>(env: Env<'a>, store: ResourceArc<Store>, peer: PeerTerm) -> Term<
             closed_server: None,
         })),
         has_ended: AtomicBool::new(false),
+        exit_hook: Mutex::new(None),
     });
-    if !client.store.sessions.add(&client) || env.monitor(&client, &pid).is_none() {
+    let held = client.clone();
+    let hook = ExitHook::new(env, move |env| held.end(env));
+    let is_alive = hook.is_some();
+    // Before the store knows the session, so that closing the store finds the hook.
+    *client.exit_hook.lock() = hook;
+    if !is_alive || !client.store.sessions.add(&client) {
         client.end(env);
     }
     (atoms::ok(), client).encode(env)

@@ -24,6 +24,7 @@ use rustler::types::LocalPid;
 use rustler::{Atom, Encoder, Env, Error, NifMap, NifResult, Resource, ResourceArc, Term};
 
 use crate::cluster::ClusterNode;
+use crate::exits::ExitHook;
 use crate::session::Sessions;
 use crate::{atoms, memory, waiting};
 
@@ -41,8 +42,8 @@ pub(crate) struct Store {
     token_reviewer: Arc<Reviewer>,
     /// They run the long commands of embedded and HTTP callers.
     pub workers: ArcSwapOption<Workers>,
-    /// Locked while the store closes.
-    owner: Mutex<Option<ResourceArc<closing::Owner>>>,
+    /// Closes the store when its process ends. Locked while the store closes.
+    owner: Mutex<Option<ExitHook>>,
     pub closed: OnceLock<closing::Closed>,
     max_memory: u64,
     shares_memory: bool,

@@ -135,7 +135,7 @@ fn serve_tls(
     fd: RawFd,
     settings: Settings<'_>,
 ) -> Result<ResourceArc<Port>, String> {
-    let port = duplicate(fd).and_then(|socket| clients.0.listen_tls(socket, settings.into()));
+    let port = duplicate(fd).and_then(|socket| clients.network.listen_tls(socket, settings.into()));
     port.map(|port| ResourceArc::new(Port(AssertUnwindSafe(port))))
         .map_err(|error| error.to_string())
 }

@@ -8,11 +8,11 @@ use ferric_engine::io::sim::SimIo;
 use ferric_engine::{CloseError, Lsn, Options};
 use ferric_server::archive::finish_archive;
 use ferric_server::{Server, ServerOptions};
-use rustler::types::LocalPid;
-use rustler::{Atom, Encoder, Env, Monitor, OwnedEnv, Resource, ResourceArc, Term};
+use rustler::{Atom, Encoder, Env, OwnedEnv, ResourceArc, Term};
 
 use super::{Store, release};
 use crate::cluster::DRAIN_TIMEOUT;
+use crate::exits::ExitHook;
 use crate::{atoms, memory, waiting};
 
 /// An empty, closed server that answers for all closed stores.
@@ -38,35 +38,26 @@ impl Closed {
     }
 }
 
-/// The monitor of the process that should close a store.
-pub(super) struct Owner(ResourceArc<Store>);
-
-#[rustler::resource_impl]
-impl Resource for Owner {
-    const IMPLEMENTS_DOWN: bool = true;
-
-    fn down<'a>(&'a self, _env: Env<'a>, _pid: LocalPid, _monitor: Monitor) {
-        if self.0.closed.get().is_some() {
-            return;
+/// Closes a store whose process has ended without doing so.
+fn close_in_background(store: ResourceArc<Store>) {
+    if store.closed.get().is_some() {
+        return;
+    }
+    let close = move || {
+        if let Err(CloseError::Failed(reason)) = OwnedEnv::new().run(|env| store.close(env)) {
+            log::error!("closing a store whose process was killed: {reason}");
         }
-        let store = self.0.clone();
-        let close = move || {
-            if let Err(CloseError::Failed(reason)) = OwnedEnv::new().run(|env| store.close(env)) {
-                log::error!("closing a store whose process was killed: {reason}");
-            }
-        };
-        if let Err(error) = Builder::new().name("ferric-close".into()).spawn(close) {
-            log::error!("a store stays open although its process was killed: {error}");
-        }
+    };
+    if let Err(error) = Builder::new().name("ferric-close".into()).spawn(close) {
+        log::error!("a store stays open although its process was killed: {error}");
     }
 }
 
 /// Has the store closed when the calling process ends.
 #[rustler::nif]
 fn own(env: Env<'_>, store: ResourceArc<Store>) -> Atom {
-    let owner = ResourceArc::new(Owner(store.clone()));
-    env.monitor(&owner, &env.pid());
-    *store.owner.lock() = Some(owner);
+    let owned = store.clone();
+    *store.owner.lock() = ExitHook::new(env, move |_| close_in_background(owned));
     atoms::ok()
 }
 
