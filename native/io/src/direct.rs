@@ -24,6 +24,7 @@ use crate::uring::{InFlight, Ring, UringReader, UringWrites};
 use crate::write_queue::ThreadWrites;
 
 mod file_system;
+mod page_cache;
 pub(crate) mod queued;
 mod unsynced;
 
@@ -93,8 +94,9 @@ impl DirectIo {
             OpenMode::Write | OpenMode::Create => OnceLock::from(open_direct(path, true)),
         };
         let trusts_dsync = trusts_dsync(&posix, mode);
+        let bypasses_cache = trusts_dsync && page_cache::is_bypassed(posix.as_std());
         let (dsync, in_flight) = (AtomicBool::new(true), InFlight::default());
-        Ok(DirectFile { posix, direct, id, shared, trusts_dsync, dsync, in_flight })
+        Ok(DirectFile { posix, direct, id, shared, trusts_dsync, bypasses_cache, dsync, in_flight })
     }
 }
 
@@ -230,6 +232,8 @@ struct DirectFile {
     /// Whether the file system is known to honour RWF_DSYNC; if not, each write is followed by a
     /// sync.
     trusts_dsync: bool,
+    /// Whether writes through `direct` are known not to be buffered. Only those may overlap.
+    bypasses_cache: bool,
     /// False once the file system has refused RWF_DSYNC or a direct write.
     dsync: AtomicBool,
     /// The writes through `direct`. Buffered ones end with their process.

@@ -14,10 +14,11 @@ fn direct_file(file: &dyn File) -> Option<&DirectFile> {
     (file as &dyn Any).downcast_ref()
 }
 
-/// The descriptor through which one write alone is durable.
+/// The descriptor through which one write alone is durable, and reports its own failure.
 pub(crate) fn durable_descriptor(file: &dyn File) -> Option<&fs::File> {
     let file = direct_file(file)?;
     let is_enough = file.trusts_dsync
+        && file.bypasses_cache
         && file.dsync.load(Ordering::Relaxed)
         && !file.shared.unsynced.contains(file.id);
     file.direct.get()?.as_ref().filter(|_| is_enough)
@@ -87,7 +88,7 @@ pub(crate) mod tests {
     pub(crate) fn trusting_file(io: &DirectIo, dir: &TempDir) -> Arc<dyn File> {
         let file = io.open_file(&dir.path().join("f"), OpenMode::Create).unwrap();
         file.sync_data().unwrap();
-        Arc::new(DirectFile { trusts_dsync: true, ..file })
+        Arc::new(DirectFile { trusts_dsync: true, bypasses_cache: true, ..file })
     }
 
     pub(crate) fn block(file: &Arc<dyn File>, number: u8) -> QueuedWrite {
@@ -108,6 +109,16 @@ pub(crate) mod tests {
         let mut tags: Vec<u64> = finished.map(|(tag, it)| it.map(|()| tag).unwrap()).collect();
         tags.sort_unstable();
         tags
+    }
+
+    #[test]
+    fn writes_that_the_file_system_buffers_do_not_overlap() {
+        let dir = TempDir::new();
+        let io = DirectIo::without_ring();
+        let file = io.open_file(&dir.path().join("f"), OpenMode::Create).unwrap();
+        file.sync_data().unwrap();
+        let file = DirectFile { trusts_dsync: true, bypasses_cache: false, ..file };
+        assert!(!DsyncWrites.accepts(&file));
     }
 
     #[test]
