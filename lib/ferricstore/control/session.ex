@@ -14,6 +14,7 @@ defmodule FerricStore.Control.Session do
   """
 
   alias FerricStore.Control.Terminal
+  alias FerricStore.HTTP.{HealthHandler, MetricsHandler}
   alias FerricStore.Store.Operation
 
   @request_timeout_ms 10_000
@@ -117,8 +118,25 @@ defmodule FerricStore.Control.Session do
     end)
   end
 
+  # These two serve `doctor --report`, which has no password, and may find no health port.
+  defp run(["info" | sections], socket, _options) do
+    interact(socket, fn -> IO.write(FerricStore.command(["INFO" | sections])) end)
+  end
+
+  defp run(["get", path], socket, options) do
+    interact(socket, fn ->
+      {status, _content_type, body} = endpoint(path, options)
+      IO.write([Integer.to_string(status), ?\n, body])
+    end)
+  end
+
   defp run(["remote"], socket, _options), do: interact(socket, &shell/0)
   defp run(_command, _socket, _options), do: {:error, "the server does not know this command"}
+
+  defp endpoint("/health/live", _options), do: HealthHandler.check(:live, FerricStore, nil)
+  defp endpoint("/health/ready", options), do: options.health.()
+  defp endpoint("/health/leader", _options), do: HealthHandler.check(:leader, FerricStore, nil)
+  defp endpoint("/metrics", _options), do: MetricsHandler.answer(FerricStore)
 
   defp interact(socket, function) do
     session = self()

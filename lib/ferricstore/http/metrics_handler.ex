@@ -15,8 +15,12 @@ defmodule FerricStore.HTTP.MetricsHandler do
   # Of the behaviour :cowboy_handler, which not every application has.
   @doc false
   def init(request, %{store: store} = state) do
-    {:ok, Reply.get(request, fn -> {200, @content_type, body(store)} end), state}
+    {:ok, Reply.get(request, fn -> answer(store) end), state}
   end
+
+  @doc "The answer to a scrape."
+  @spec answer(Store.name()) :: Reply.answer()
+  def answer(store), do: {200, @content_type, body(store)}
 
   # A stuck store may not even give its figures.
   defp body(store), do: if(Watchdog.stuck(), do: Metrics.stuck(), else: figures(store))

@@ -159,7 +159,7 @@ impl Environment {
     }
 
     /// The parameters that flags and the configuration file set, and the users (`user`).
-    pub(crate) fn parameters(&self) -> Vec<(String, String)> {
+    pub fn parameters(&self) -> Vec<(String, String)> {
         let lines = self.raw(PARAMETERS).trim_end_matches(['\r', '\n']).split('\n');
         let pairs =
             lines.filter(|it| !it.is_empty()).map(|it| it.split_once(' ').unwrap_or((it, "")));

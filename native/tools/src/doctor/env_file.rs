@@ -55,17 +55,6 @@ pub(super) fn environment(
     Ok(Environment::new(unit.into_iter().chain(parse(&text)).chain(own)))
 }
 
-/// Removes `--env-file` from the arguments, and returns its value.
-pub(super) fn take_option(arguments: &mut Vec<String>) -> Result<Option<String>, Finding> {
-    let is_option = |word: &String| word.split('=').next() == Some("--env-file");
-    let Some(index) = arguments.iter().position(is_option) else { return Ok(None) };
-    match arguments.remove(index).split_once('=') {
-        Some((_, path)) => Ok(Some(path.to_owned())),
-        None if index < arguments.len() => Ok(Some(arguments.remove(index))),
-        None => Err(Finding::new("variables", "--env-file has no value").problem("Name a file.")),
-    }
-}
-
 /// The assignments of a systemd `EnvironmentFile`. A later one replaces an earlier one, also with
 /// an empty value.
 fn parse(text: &str) -> BTreeMap<String, String> {

@@ -29,6 +29,11 @@ impl Finding {
         Finding { severity: Severity::Good, subject, found: found.into(), remedy: String::new() }
     }
 
+    /// Its subject and severity, with another text and no remedy.
+    pub(super) fn with_text(&self, found: &str) -> Finding {
+        Finding { severity: self.severity, ..Finding::new(self.subject, found) }
+    }
+
     pub(super) fn advise(self, remedy: &str) -> Finding {
         Finding { severity: Severity::Advice, remedy: remedy.into(), ..self }
     }

@@ -9,6 +9,7 @@ use super::finding::{Finding, Severity};
 use crate::instance::{Server, TOKEN};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_ANSWER_BYTES: usize = 4 << 10;
 
 /// Continues as the server's user, which also makes the checks of files true for the server.
 pub(super) fn assume_owner(server: &Server) -> Result<(), Finding> {
@@ -24,7 +25,7 @@ pub(super) fn assume_owner(server: &Server) -> Result<(), Finding> {
 pub(super) fn current(server: &mut Server) -> Option<Effective> {
     let socket = server.socket.take()?;
     socket.set_timeout(TIMEOUT).ok()?;
-    let answer = socket.ask(server.variable(TOKEN)?, &["access"])?;
+    let answer = socket.ask(server.variable(TOKEN)?, &["access"], MAX_ANSWER_BYTES)?;
     let [login, protected, clients] = answer.split_whitespace().collect::<Vec<_>>()[..] else {
         return None;
     };

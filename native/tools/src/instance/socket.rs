@@ -14,7 +14,6 @@ const MAX_NODE_LEN: usize = Os::MAX_SOCKET_NAME_LEN - 17;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// As in `FerricStore.Control`.
 const MAX_FRAME_LEN: usize = 1 << 20;
-const MAX_ANSWER_LEN: usize = 4 << 10;
 const INPUT_CHUNK_LEN: usize = 64 << 10;
 
 /// The name of a node's control socket: the node's name, shortened if it is long.
@@ -74,11 +73,11 @@ impl Socket {
     }
 
     /// The output of a command that needs no input, if it succeeds.
-    pub(crate) fn ask(self, token: &str, command: &[&str]) -> Option<String> {
-        let mut output = vec![0; MAX_ANSWER_LEN];
+    pub(crate) fn ask(self, token: &str, command: &[&str], max_bytes: usize) -> Option<String> {
+        let mut output = vec![0; max_bytes];
         let mut free = &mut output[..];
         let exit = self.exchange(token, command, &mut io::empty(), &mut free).ok()?;
-        let len = MAX_ANSWER_LEN - free.len();
+        let len = max_bytes - free.len();
         (exit.status == 0).then(|| String::from_utf8_lossy(&output[..len]).into_owned())
     }
 
