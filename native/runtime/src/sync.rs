@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 pub use parking_lot::{MutexGuard, ReentrantMutexGuard, RwLockReadGuard, RwLockWriteGuard};
 
+use crate::sim::locks::{Lock, Mode};
 use crate::sim::task::{self, Event};
 use crate::watchdog::{self, Holder, Waiting, waiting_for_lock};
 use crate::{lock_count, time};
@@ -13,42 +14,66 @@ use crate::{lock_count, time};
 /// `waiting` is called only if the lock is taken.
 #[inline(always)]
 fn acquire<'l, G>(
+    raw: &dyn Lock,
+    mode: Mode,
     try_lock: impl Fn() -> Option<G>,
     waiting: impl FnOnce() -> Waiting<'l>,
     lock: impl FnOnce() -> G,
 ) -> G {
     #[cold]
     #[inline(never)]
-    fn simulated<G>(try_lock: &dyn Fn() -> Option<G>) -> Option<G> {
-        task::current().map(|task| task.poll("a lock", try_lock))
-    }
-    #[cold]
-    #[inline(never)]
     fn contended<'l, G>(waiting: impl FnOnce() -> Waiting<'l>, lock: impl FnOnce() -> G) -> G {
         let _waiting = waiting();
         lock()
     }
-    if task::any_simulation()
-        && let Some(guard) = simulated(&try_lock)
-    {
-        return guard;
+    if let Some(task) = task::current() {
+        let guard = guard_of(&try_lock, &|attempt| task.lock(raw, mode, None, attempt));
+        return guard.expect("only a deadline ends the wait without the lock");
     }
     try_lock().unwrap_or_else(|| contended(waiting, lock))
 }
 
 fn acquire_until<'l, G>(
+    raw: &dyn Lock,
+    mode: Mode,
     deadline: Instant,
     try_lock: impl Fn() -> Option<G>,
     waiting: impl FnOnce() -> Waiting<'l>,
     lock_until: impl FnOnce(Instant) -> Option<G>,
 ) -> Option<G> {
     match task::current() {
-        Some(task) => task.poll_until("a lock", Some(deadline), try_lock),
+        Some(task) => guard_of(&try_lock, &|attempt| task.lock(raw, mode, Some(deadline), attempt)),
         None => try_lock().or_else(|| {
             let _waiting = waiting();
             lock_until(deadline)
         }),
     }
+}
+
+#[inline(always)]
+fn try_acquire<G>(raw: &dyn Lock, try_lock: impl Fn() -> Option<G>) -> Option<G> {
+    match task::current() {
+        Some(task) => guard_of(&try_lock, &|attempt| task.try_lock(raw, attempt)),
+        None => try_lock(),
+    }
+}
+
+/// Tries to take a lock, and returns whether it has.
+type Attempt<'a> = &'a mut dyn FnMut() -> bool;
+
+/// Keeps the guard for `simulate`, so that the simulation's code need not be generic.
+#[cold]
+#[inline(never)]
+fn guard_of<G>(
+    try_lock: &dyn Fn() -> Option<G>,
+    simulate: &dyn Fn(Attempt<'_>) -> bool,
+) -> Option<G> {
+    let mut guard = None;
+    simulate(&mut || {
+        guard = try_lock();
+        guard.is_some()
+    });
+    guard
 }
 
 /// Replaces `parking_lot::Mutex`.
@@ -76,21 +101,32 @@ impl<T> Mutex<T> {
     #[track_caller]
     pub fn lock(&self) -> MutexGuard<'_, T> {
         lock_count::note(self);
-        let guard = acquire(|| self.inner.try_lock(), self.waiting(), || self.inner.lock());
+        let try_lock = || self.inner.try_lock();
+        let lock = || self.inner.lock();
+        let guard = acquire(&self.inner, Mode::Exclusive, try_lock, self.waiting(), lock);
         self.holder.note_writer(guard)
     }
 
     #[inline]
     pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
         lock_count::note(self);
-        Some(self.holder.note_writer(self.inner.try_lock()?))
+        let guard = try_acquire(&self.inner, || self.inner.try_lock())?;
+        Some(self.holder.note_writer(guard))
     }
 
     #[track_caller]
     pub fn try_lock_until(&self, deadline: Instant) -> Option<MutexGuard<'_, T>> {
         lock_count::note(self);
         let lock_until = |at| self.inner.try_lock_until(at);
-        let guard = acquire_until(deadline, || self.inner.try_lock(), self.waiting(), lock_until)?;
+        let try_lock = || self.inner.try_lock();
+        let guard = acquire_until(
+            &self.inner,
+            Mode::Exclusive,
+            deadline,
+            try_lock,
+            self.waiting(),
+            lock_until,
+        )?;
         Some(self.holder.note_writer(guard))
     }
 
@@ -129,7 +165,9 @@ impl<T> ReentrantMutex<T> {
         lock_count::note(self);
         let at = Location::caller();
         let waiting = || waiting_for_lock::<T>(address_of(&self.inner), &self.holder, false, at);
-        self.holder.note_writer(acquire(|| self.inner.try_lock(), waiting, || self.inner.lock()))
+        let try_lock = || self.inner.try_lock();
+        let guard = acquire(&self.inner, Mode::Exclusive, try_lock, waiting, || self.inner.lock());
+        self.holder.note_writer(guard)
     }
 }
 
@@ -160,7 +198,9 @@ impl<T> RwLock<T> {
     #[track_caller]
     pub fn read(&self) -> RwLockReadGuard<'_, T> {
         lock_count::note(self);
-        let guard = acquire(|| self.inner.try_read(), self.waiting(), || self.inner.read());
+        let try_lock = || self.inner.try_read();
+        let lock = || self.inner.read();
+        let guard = acquire(&self.inner, Mode::Shared, try_lock, self.waiting(), lock);
         self.holder.note_reader(guard)
     }
 
@@ -168,20 +208,24 @@ impl<T> RwLock<T> {
     #[track_caller]
     pub fn write(&self) -> RwLockWriteGuard<'_, T> {
         lock_count::note(self);
-        let guard = acquire(|| self.inner.try_write(), self.waiting(), || self.inner.write());
+        let try_lock = || self.inner.try_write();
+        let lock = || self.inner.write();
+        let guard = acquire(&self.inner, Mode::Exclusive, try_lock, self.waiting(), lock);
         self.holder.note_writer(guard)
     }
 
     #[inline]
     pub fn try_read(&self) -> Option<RwLockReadGuard<'_, T>> {
         lock_count::note(self);
-        Some(self.holder.note_reader(self.inner.try_read()?))
+        let guard = try_acquire(&self.inner, || self.inner.try_read())?;
+        Some(self.holder.note_reader(guard))
     }
 
     #[inline]
     pub fn try_write(&self) -> Option<RwLockWriteGuard<'_, T>> {
         lock_count::note(self);
-        Some(self.holder.note_writer(self.inner.try_write()?))
+        let guard = try_acquire(&self.inner, || self.inner.try_write())?;
+        Some(self.holder.note_writer(guard))
     }
 
     #[inline]
@@ -198,7 +242,15 @@ impl<T> RwLock<T> {
     pub fn try_read_until(&self, deadline: Instant) -> Option<RwLockReadGuard<'_, T>> {
         lock_count::note(self);
         let lock_until = |at| self.inner.try_read_until(at);
-        let guard = acquire_until(deadline, || self.inner.try_read(), self.waiting(), lock_until)?;
+        let try_lock = || self.inner.try_read();
+        let guard = acquire_until(
+            &self.inner,
+            Mode::Shared,
+            deadline,
+            try_lock,
+            self.waiting(),
+            lock_until,
+        )?;
         Some(self.holder.note_reader(guard))
     }
 
@@ -206,7 +258,15 @@ impl<T> RwLock<T> {
     pub fn try_write_until(&self, deadline: Instant) -> Option<RwLockWriteGuard<'_, T>> {
         lock_count::note(self);
         let lock_until = |at| self.inner.try_write_until(at);
-        let guard = acquire_until(deadline, || self.inner.try_write(), self.waiting(), lock_until)?;
+        let try_lock = || self.inner.try_write();
+        let guard = acquire_until(
+            &self.inner,
+            Mode::Exclusive,
+            deadline,
+            try_lock,
+            self.waiting(),
+            lock_until,
+        )?;
         Some(self.holder.note_writer(guard))
     }
 
@@ -316,7 +376,7 @@ impl Condvar {
                 MutexGuard::unlocked(guard, || {
                     let is_notified = task.wait(self.event(), deadline);
                     // No other thread runs before the guard takes the lock again.
-                    task.poll("a lock", || (!mutex.is_locked()).then_some(()));
+                    task.await_lock(mutex, Mode::Exclusive, None, &mut || !mutex.is_locked());
                     !is_notified
                 })
             }

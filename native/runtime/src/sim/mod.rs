@@ -2,16 +2,25 @@
 //!
 //! One thread runs at a time, until it waits or calls [`preempt`]. The seed then picks the next
 //! one. When all of them wait, the clock jumps to the earliest deadline, so a test advances time
-//! with [`sleep`](crate::thread::sleep) and pays nothing for it. If there is no deadline, the test
-//! fails with the list of waiting threads.
+//! with [`sleep`](crate::thread::sleep) and pays nothing for it.
 //!
-//! Races between two waits happen only at a [`probe::delay`]. Others remain the job of loom and of
-//! threaded tests.
+//! A simulation fails, and says what each thread waits for and where, if
+//! - every thread waits without a deadline,
+//! - the test's own thread has waited without one for an hour, in which timers kept firing, or
+//! - a [`Request`] outlives its limit.
+//!
+//! It also fails, at its end, if a thread has asked to read under a lock that it already held.
+//!
+//! Races between two waits happen only at a [`probe::delay`], or after [`preempt_at_locks`]. Others
+//! remain the job of loom and of threaded tests.
 //!
 //! Epoch reclamation is global, so runs repeat exactly only if no other test shares the process,
 //! as under cargo-nextest.
 
+mod hangs;
+pub(crate) mod locks;
 pub mod probe;
+mod report;
 mod scheduler;
 pub(crate) mod task;
 #[cfg(test)]
@@ -36,7 +45,7 @@ const MAX_FLUSHES: usize = 10_000;
 pub struct Simulation(Task);
 
 impl Simulation {
-    /// Begins to simulate the calling thread, which panics if all threads come to wait forever.
+    /// Begins to simulate the calling thread, which panics if the simulation hangs.
     pub fn start(seed: u64) -> Simulation {
         clear_garbage();
         let task = Task::first(seed);
@@ -55,7 +64,7 @@ impl Drop for Simulation {
 /// affects it.
 ///
 /// # Panics
-/// If `test` does, or if all threads wait forever.
+/// If `test` does, or if the simulation fails.
 pub fn run<T: Send>(seed: u64, test: impl FnOnce() -> T + Send) -> T {
     let simulate = || {
         let _simulation = Simulation::start(seed);
@@ -65,6 +74,35 @@ pub fn run<T: Send>(seed: u64, test: impl FnOnce() -> T + Send) -> T {
         let thread = thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, simulate);
         thread.expect("failed to start a thread").join().unwrap_or_else(|it| resume_unwind(it))
     })
+}
+
+/// Work that has to end within a limit of virtual time, however it waits. Time that is
+/// [skipped](skip) does not count. It has no effect outside of a simulation.
+#[must_use = "the request ends when this is dropped"]
+pub struct Request {
+    task: Option<Task>,
+    number: u64,
+}
+
+impl Request {
+    /// Begins a request of the calling thread. `what` names it in a failure.
+    pub fn begin(what: &str, limit: Duration) -> Request {
+        let task = task::current();
+        let number = task.as_ref().map_or(0, |task| task.begin_request(what, limit));
+        Request { task, number }
+    }
+}
+
+impl Drop for Request {
+    fn drop(&mut self) {
+        self.task.iter().for_each(|task| task.end_request(self.number));
+    }
+}
+
+/// What the other threads wait for, and where, to be appended to the message of a failure. Empty
+/// outside of a simulation.
+pub fn describe_threads() -> String {
+    task::current().map(|task| task.describe_others()).unwrap_or_default()
 }
 
 /// Whether the calling thread belongs to a simulation.
@@ -102,6 +140,15 @@ pub fn set_wall_clock_lag(lag: Duration) {
 /// Lets the seed decide whether another thread runs first. Does nothing outside of a simulation.
 pub fn preempt() {
     task::current().inspect(|task| _ = task.wait(Event::Nothing, None));
+}
+
+/// From now on, any thread may be preempted before it takes a lock. That finds locks that are taken
+/// in the wrong order, but makes a run several times slower.
+///
+/// # Panics
+/// Outside of a simulation.
+pub fn preempt_at_locks() {
+    task::current().expect("a simulation is running").preempt_at_locks();
 }
 
 /// The number of threads in the simulation that have not ended.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use parking_lot::Condvar;
 
+use super::hangs::{Hangs, Moment};
 use super::probe::Probes;
 
 /// The thread that [`run`](super::run) starts.
@@ -39,6 +40,8 @@ pub(super) struct Entry {
     pub is_unparked: bool,
     /// Notified when the thread is chosen.
     pub turn: Arc<Condvar>,
+    /// Where it waits, while a report is being made.
+    pub callers: Option<String>,
 }
 
 pub(super) struct Scheduler {
@@ -46,13 +49,22 @@ pub(super) struct Scheduler {
     pub threads: BTreeMap<usize, Entry>,
     pub running: usize,
     pub elapsed: Duration,
+    /// The part of `elapsed` in which no thread could run.
+    pub skipped: Duration,
+    clock_jumps: u64,
     pub wall_clock_lag: Duration,
     /// Counts the turns in which a thread did more than retry a lock or a channel.
     pub progress: u64,
     pub digest: DefaultHasher,
     pub rng: Rng,
-    /// Describes a deadlock, for the first thread to fail with.
-    pub deadlock: Option<String>,
+    pub seed: u64,
+    pub hangs: Hangs,
+    /// Says what hangs, for the first thread to fail with at once.
+    pub hang: Option<String>,
+    /// The first failure. The simulation ends with it, even if a panic has been caught.
+    pub failure: Option<String>,
+    /// The running thread waits until the others have noted their [`Entry::callers`].
+    pub wants_callers: bool,
     pub probes: Probes,
     next_id: usize,
 }
@@ -63,11 +75,17 @@ impl Scheduler {
             threads: BTreeMap::new(),
             running: FIRST,
             elapsed: Duration::ZERO,
+            skipped: Duration::ZERO,
+            clock_jumps: 0,
             wall_clock_lag: Duration::ZERO,
             progress: 0,
             digest: DefaultHasher::new(),
             rng: Rng::with_seed(seed),
-            deadlock: None,
+            seed,
+            hangs: Hangs::default(),
+            hang: None,
+            failure: None,
+            wants_callers: false,
             probes: Probes::default(),
             next_id: FIRST,
         }
@@ -75,10 +93,23 @@ impl Scheduler {
 
     pub(super) fn add(&mut self, name: &str) -> usize {
         let (name, event, turn) = (name.to_owned(), Event::Nothing, Arc::default());
-        let entry = Entry { name, event, deadline: None, is_unparked: false, turn };
+        let entry = Entry { name, event, deadline: None, is_unparked: false, turn, callers: None };
         self.threads.insert(self.next_id, entry);
         self.next_id += 1;
         self.next_id - 1
+    }
+
+    /// Several threads can have one name, so the ID is added.
+    pub(super) fn name(&self, id: usize) -> String {
+        match self.threads.get(&id) {
+            Some(entry) if id == FIRST => entry.name.clone(),
+            Some(entry) => format!("{} #{id}", entry.name),
+            None => format!("the ended thread #{id}"),
+        }
+    }
+
+    pub(super) fn moment(&self) -> Moment {
+        Moment { time: self.elapsed - self.skipped, clock_jumps: self.clock_jumps }
     }
 
     /// Makes up to `max` threads runnable that wait for `event`.
@@ -89,11 +120,12 @@ impl Scheduler {
 
     /// Gives the turn to the next thread.
     pub(super) fn switch(&mut self) {
-        self.running = self.choose().unwrap_or_else(|| {
-            let describe = |it: &Entry| format!("\n  {} waits for {:?}", it.name, it.event);
-            self.deadlock = Some(self.threads.values().map(describe).collect());
-            FIRST
-        });
+        let next = self.choose();
+        self.hang = match next {
+            Some(_) => self.hangs.take_hang(self.moment()),
+            None => Some("no simulated thread can ever run again".into()),
+        };
+        self.running = next.filter(|_| self.hang.is_none()).unwrap_or(FIRST);
         (self.running, self.elapsed).hash(&mut self.digest);
         self.threads[&self.running].turn.notify_one();
     }
@@ -108,6 +140,7 @@ impl Scheduler {
                 return Some(id);
             }
             self.elapsed = self.threads.values().filter_map(|entry| entry.deadline).min()?;
+            self.clock_jumps += 1;
         }
     }
 

@@ -8,9 +8,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, Builder};
 use std::time::{Duration, Instant};
 
+use fastrand::Rng;
 use parking_lot::{Mutex, MutexGuard};
 
+use super::locks::{Lock, LockId, Locks, Mode, Waiter};
 use super::probe::Probes;
+use super::report;
 pub(crate) use super::scheduler::Event;
 use super::scheduler::{FIRST, Scheduler};
 
@@ -48,6 +51,9 @@ pub(crate) fn current() -> Option<Task> {
 #[derive(Clone)]
 pub(crate) struct Task {
     scheduler: Arc<Mutex<Scheduler>>,
+    /// Apart from the scheduler, which is locked while a test's [`Delays`](super::probe::Delays)
+    /// run.
+    locks: Arc<Mutex<Locks>>,
     /// The instant that stands for the start of the simulation.
     start: Instant,
     id: usize,
@@ -59,7 +65,8 @@ impl Task {
         assert!(any_simulation(), "a simulation needs the feature `simulation` of ferric-runtime");
         let mut scheduler = Scheduler::new(seed);
         let id = scheduler.add("the test");
-        Task { scheduler: Arc::new(Mutex::new(scheduler)), start: Instant::now(), id }
+        let scheduler = Arc::new(Mutex::new(scheduler));
+        Task { scheduler, locks: Arc::new(Mutex::new(Locks::new())), start: Instant::now(), id }
     }
 
     /// Registers another thread of the same simulation, which must then [run](Task::run) or be
@@ -89,6 +96,10 @@ impl Task {
             self.poll_until("the other threads", Some(self.now() + SHUTDOWN_TIMEOUT), is_alone);
         }
         CURRENT.set(None);
+        let failure = self.scheduler.lock().failure.take();
+        if let Some(failure) = failure.filter(|_| !thread::panicking()) {
+            panic!("{failure}");
+        }
     }
 
     /// Waits for the first turn, runs `body`, and passes the turn on.
@@ -123,7 +134,60 @@ impl Task {
 
     fn await_turn(&self, scheduler: &mut MutexGuard<'_, Scheduler>) {
         let turn = Arc::clone(&scheduler.threads[&self.id].turn);
-        turn.wait_while(scheduler, |scheduler| scheduler.running != self.id);
+        while scheduler.running != self.id {
+            if scheduler.wants_callers
+                && let Some(entry) = scheduler.threads.get_mut(&self.id)
+            {
+                entry.callers.get_or_insert_with(report::callers);
+                scheduler.threads[&scheduler.running].turn.notify_one();
+            }
+            turn.wait(scheduler);
+        }
+    }
+
+    pub(super) fn describe_others(&self) -> String {
+        self.describe(&mut self.scheduler.lock(), Some(self.id))
+    }
+
+    /// Describes all threads except `omitted`. Only a thread itself can tell where it waits, so
+    /// each is woken for that, without getting the turn.
+    fn describe(
+        &self,
+        scheduler: &mut MutexGuard<'_, Scheduler>,
+        omitted: Option<usize>,
+    ) -> String {
+        scheduler.wants_callers = true;
+        for (id, entry) in &mut scheduler.threads {
+            entry.callers = (*id == self.id).then(report::callers);
+            entry.turn.notify_one();
+        }
+        let turn = Arc::clone(&scheduler.threads[&self.id].turn);
+        turn.wait_while(scheduler, |it| it.threads.values().any(|entry| entry.callers.is_none()));
+        scheduler.wants_callers = false;
+        report::threads(scheduler, &self.locks.lock(), omitted)
+    }
+
+    #[cold]
+    fn fail_with_hang(&self, mut scheduler: MutexGuard<'_, Scheduler>, hang: &str) -> ! {
+        let threads = self.describe(&mut scheduler, None);
+        self.locks.lock().end_wait(self.id);
+        scheduler.hangs.test_waits_since = None;
+        let failure = format!("seed {}: {hang}:{threads}", scheduler.seed);
+        let earlier = scheduler.failure.as_ref().map(|earlier| format!("\nEarlier, {earlier}"));
+        scheduler.failure.get_or_insert_with(|| failure.clone());
+        drop(scheduler);
+        panic!("{failure}{}", earlier.unwrap_or_default());
+    }
+
+    pub(super) fn begin_request(&self, what: &str, limit: Duration) -> u64 {
+        let mut scheduler = self.scheduler.lock();
+        let what = format!("{what} of {}", scheduler.name(self.id));
+        let now = scheduler.moment();
+        scheduler.hangs.begin_request(what, now, limit)
+    }
+
+    pub(super) fn end_request(&self, number: u64) {
+        self.scheduler.lock().hangs.end_request(number);
     }
 
     pub(crate) fn elapsed(&self) -> Duration {
@@ -133,7 +197,9 @@ impl Task {
     }
 
     pub(super) fn skip(&self, time: Duration) {
-        self.scheduler.lock().elapsed += time;
+        let mut scheduler = self.scheduler.lock();
+        scheduler.elapsed += time;
+        scheduler.skipped += time;
     }
 
     pub(crate) fn wall_clock_lag(&self) -> Duration {
@@ -151,15 +217,23 @@ impl Task {
     /// Lets other threads run. Returns whether `event` was notified, as opposed to a timeout.
     pub(crate) fn wait(&self, event: Event, deadline: Option<Instant>) -> bool {
         let mut scheduler = self.scheduler.lock();
-        scheduler.progress += u64::from(!matches!(event, Event::Progress(..)));
+        let is_poll = matches!(event, Event::Progress(..));
+        scheduler.progress += u64::from(!is_poll);
+        if self.id == FIRST {
+            // The attempts of a poll are one wait, which `poll_until` begins.
+            let since = scheduler.hangs.test_waits_since.filter(|_| is_poll);
+            let since = since.unwrap_or_else(|| scheduler.moment());
+            let is_unbounded = deadline.is_none() && event != Event::Nothing;
+            scheduler.hangs.test_waits_since = is_unbounded.then_some(since);
+        }
         if let Some(entry) = scheduler.threads.get_mut(&self.id) {
             entry.event = event;
             entry.deadline = deadline.map(|at| at.saturating_duration_since(self.start));
         }
         scheduler.switch();
         self.await_turn(&mut scheduler);
-        if let Some(waiters) = scheduler.deadlock.take_if(|_| self.id == FIRST) {
-            panic!("no simulated thread can ever run again:{waiters}");
+        if let Some(hang) = scheduler.hang.take() {
+            self.fail_with_hang(scheduler, &hang);
         }
         scheduler.threads[&self.id].event == Event::Nothing
     }
@@ -183,11 +257,80 @@ impl Task {
                 return found;
             }
             let mut scheduler = self.scheduler.lock();
-            scheduler.progress += u64::from(std::mem::take(&mut has_worked));
+            if std::mem::take(&mut has_worked) {
+                scheduler.progress += 1;
+                scheduler.hangs.test_waits_since.take_if(|_| self.id == FIRST);
+            }
             let event = Event::Progress(what, scheduler.progress);
             drop(scheduler);
             self.wait(event, deadline);
         }
+    }
+
+    /// Takes a lock with `try_lock`, which returns whether it has. False after the deadline.
+    pub(crate) fn lock(
+        &self,
+        lock: &dyn Lock,
+        mode: Mode,
+        deadline: Option<Instant>,
+        try_lock: &mut dyn FnMut() -> bool,
+    ) -> bool {
+        let is_preempted = self.locks.lock().draw_preemption();
+        if is_preempted {
+            self.wait(Event::Nothing, None);
+        }
+        if mode == Mode::Shared && deadline.is_none() && lock.is_locked() {
+            self.forbid_recursive_read(lock.id());
+        }
+        self.await_lock(lock, mode, deadline, try_lock)
+    }
+
+    /// [`Task::lock`] without preemption and checks.
+    pub(crate) fn await_lock(
+        &self,
+        lock: &dyn Lock,
+        mode: Mode,
+        deadline: Option<Instant>,
+        try_lock: &mut dyn FnMut() -> bool,
+    ) -> bool {
+        if self.try_lock(lock, try_lock) {
+            return true;
+        }
+        self.locks.lock().begin_wait(Waiter { thread: self.id, lock: lock.id(), mode });
+        let attempt = || self.try_lock(lock, try_lock).then_some(());
+        let is_taken = self.poll_until("a lock", deadline, attempt).is_some();
+        self.locks.lock().end_wait(self.id);
+        is_taken
+    }
+
+    /// Calls `try_lock` once, and notes the holder if it succeeds.
+    pub(crate) fn try_lock(&self, lock: &dyn Lock, try_lock: &mut dyn FnMut() -> bool) -> bool {
+        let was_locked = lock.is_locked();
+        let is_taken = try_lock();
+        if is_taken {
+            self.locks.lock().note_taken(lock.id(), self.id, was_locked);
+        }
+        is_taken
+    }
+
+    /// On real threads, such a read waits forever if a writer has arrived since the first one.
+    /// Simulated readers do not give way to writers, so the read itself fails the simulation.
+    fn forbid_recursive_read(&self, lock: LockId) {
+        if !self.locks.lock().is_held_only_by(lock, self.id) {
+            return;
+        }
+        let mut scheduler = self.scheduler.lock();
+        let seed = scheduler.seed;
+        let thread = scheduler.name(self.id);
+        scheduler.failure.get_or_insert_with(|| {
+            let callers = report::callers();
+            format!("seed {seed}: {thread} has waited for {lock} while it held it{callers}")
+        });
+    }
+
+    pub(super) fn preempt_at_locks(&self) {
+        let seed = self.scheduler.lock().rng.u64(..);
+        self.locks.lock().preemption = Some(Rng::with_seed(seed));
     }
 
     pub(crate) fn notify(&self, event: Event, max: usize) {

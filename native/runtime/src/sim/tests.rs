@@ -1,3 +1,5 @@
+mod hangs;
+
 use std::collections::BTreeSet;
 use std::sync::mpsc::{RecvTimeoutError, channel, sync_channel};
 use std::time::Duration;
@@ -115,10 +117,4 @@ fn a_full_channel_and_a_parked_thread_let_others_run() {
 #[test]
 fn a_panic_of_a_thread_is_reported_to_the_one_that_joins_it() {
     assert!(run(1, || thread::spawn(|| panic!("expected")).join().is_err()));
-}
-
-#[test]
-#[should_panic(expected = "the test waits for Exit(1)\n  stuck waits for Unpark")]
-fn a_deadlock_names_the_waiting_threads() {
-    run(1, || drop(thread::Builder::named("stuck").spawn(thread::park).unwrap().join()));
 }

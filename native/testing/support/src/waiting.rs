@@ -4,6 +4,7 @@ use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
 use ferric_runtime::channel::recv_timeout;
+use ferric_runtime::sim::describe_threads;
 use ferric_runtime::{thread, time};
 
 /// The bound of every wait. It is longer in a build for an emulator, which is ten times slower.
@@ -36,7 +37,7 @@ impl Deadline {
     /// If the deadline has passed. `what` completes "timed out waiting until".
     #[track_caller]
     pub fn check(&self, what: &str) {
-        assert!(!self.has_passed(), "timed out waiting until {what}");
+        assert!(!self.has_passed(), "timed out waiting until {what}{}", describe_threads());
     }
 
     /// Lets other threads run between two polls.
@@ -87,7 +88,7 @@ macro_rules! wait_until {
             }
             if deadline.has_passed() {
                 $(eprintln!("{:?}", $state);)?
-                panic!("timed out waiting until {}", stringify!($condition));
+                deadline.check(stringify!($condition));
             }
             deadline.pause();
         }
@@ -108,7 +109,7 @@ impl<T> Receive<T> for Receiver<T> {
     fn receive(&self, what: &str) -> T {
         match recv_timeout(self, TIMEOUT) {
             Ok(message) => message,
-            Err(error) => panic!("waiting for {what}: {error}"),
+            Err(error) => panic!("waiting for {what}: {error}{}", describe_threads()),
         }
     }
 }
