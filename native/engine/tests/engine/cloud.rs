@@ -17,6 +17,7 @@ use ferric_engine::{
     Access, Clock, CloudOptions, CloudStats, CloudTier, Engine, ManualClock, Meta, OpenError,
     Options, ReadError, WriteError,
 };
+use ferric_runtime::sim;
 use ferric_runtime::sync::RwLock;
 use ferric_test_support::Receive;
 
@@ -363,6 +364,24 @@ fn large_collections_are_offloaded_and_survive_an_outage() {
     eventually("the list is available", || chains::get(&engine, 0).is_ok());
     assert_eq!(chains::get(&engine, 0).expect("read").map(|(list, _)| list), Some(list));
     assert_eq!(engine.stats().damaged, 0);
+}
+
+/// The simulation fails if compaction reads a shard whose lock it holds. A writer that arrived in
+/// between would block both.
+#[test]
+fn compaction_for_the_tier_locks_a_shard_once_while_it_looks_for_long_values() {
+    sim::run(1, || {
+        let engine = Node::new(4).open(TINY);
+        // Above an eighth of the memory budget, so that it cannot become one record.
+        let list = (0..40).map(|number| value(number, 0)).collect();
+        chains::execute(&engine, &Step::Put { key: 0, list, expiry_ms: 0 }).expect("put");
+        chains::get(&engine, 0).expect("read");
+        change(&engine, b"filler", Some(&[0; 200_000])).expect("written");
+        eventually("compaction has looked for long values", || {
+            sim::probe::take_marks().contains_key("compaction for the tier looks for long values")
+        });
+        engine.close().expect("close");
+    });
 }
 
 /// A bucket whose reads and uploads of segments wait while the lock is held. Counts the uploads.

@@ -5,6 +5,7 @@ use ferric_runtime::random::HashSet;
 
 use super::choice::Effort;
 use super::statistics::{SegmentInfo, SegmentStats, dead_values};
+use crate::base::probe::{broken, mark};
 use crate::base::sort::sort_by_key;
 use crate::format::address::Region;
 use crate::format::record::summary::Summary;
@@ -59,11 +60,19 @@ pub(super) fn bound_to_log(core: &Core) -> HashSet<u64> {
     if core.collections.objects().heap.large().largest() <= max {
         return numbers;
     }
+    mark!("compaction for the tier looks for long values");
     let size = core.log.segments.size();
     for shard in core.keyspace.shards() {
         for space in 0..usize::from(core.keyspace.spaces().count) {
-            for first in (0..shard.read().spaces[space].chains.handles()).step_by(BATCH) {
-                let chains = &shard.read().spaces[space].chains;
+            for first in (0..).step_by(BATCH) {
+                let locked = shard.read();
+                let chains = &locked.spaces[space].chains;
+                if first >= chains.handles() {
+                    break;
+                }
+                if broken!("a shard is read while its lock is held") {
+                    drop(shard.read());
+                }
                 // A table has fewer than 2^32 chains.
                 let batch = (first..first + BATCH).filter_map(|handle| chains.get(handle as u32));
                 let long =
