@@ -244,6 +244,7 @@ impl Life<'_> {
         match action {
             Action::Write(change) => _ = self.write(change),
             Action::Read => self.read_recent(),
+            Action::Outgrow => self.outgrow(),
             Action::IdleSeconds => [1001; 3].into_iter().for_each(clock::pass),
             Action::IdleMinutes => [1001, 357_000, 1001, 1001].into_iter().for_each(clock::pass),
             Action::OutliveKeys => self.outlive_keys(),
@@ -390,6 +391,23 @@ impl Life<'_> {
             Err(error) => return assert!(self.has_disk_failed(), "{key:?}: {error}"),
         }
         self.reply(|state| state.reading(key) == expected);
+    }
+
+    fn outgrow(&mut self) {
+        while self.write(Change::Grow) {
+            self.write(Change::Set);
+            for command in ["DBSIZE", "INFO"] {
+                let reply = self.process.ask(command);
+                self.allow(reply);
+            }
+        }
+        self.sync();
+        self.note_sequence();
+        clock::pass(1001);
+        // Every later check would read it.
+        if !one_in(self.rng, 4) {
+            self.write(Change::DeleteGrown);
+        }
     }
 
     fn outlive_keys(&mut self) {

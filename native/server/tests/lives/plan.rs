@@ -39,12 +39,17 @@ pub enum Change {
     Expire,
     /// Lets the small value that was written last expire at the next deadline.
     ExpireNewest,
+    /// Adds long items to a collection, until it exceeds an eighth of a tight memory budget.
+    Grow,
+    DeleteGrown,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     Write(Change),
     Read,
+    /// Grows a collection past its conversion to pages, with other commands in between.
+    Outgrow,
     IdleSeconds,
     IdleMinutes,
     OutliveKeys,
@@ -86,6 +91,9 @@ const ACTIONS: [(Action, usize); 25] = [
     (Action::FreeDisk, 4),
 ];
 
+/// The greatest weight of [`Action::Outgrow`]. It is slow, so only seeds with a tier draw it.
+const MAX_OUTGROW_WEIGHT: usize = 3;
+
 /// What stays the same in all lives of a seed.
 #[derive(Debug)]
 pub struct Plan {
@@ -116,6 +124,9 @@ impl Plan {
         while !weights.iter().any(adds_data) {
             let weigh = |(action, most)| rng.bool().then(|| (action, rng.usize(1..=most)));
             weights = ACTIONS.into_iter().filter_map(weigh).collect();
+        }
+        if has_tier && rng.bool() {
+            weights.push((Action::Outgrow, rng.usize(1..=MAX_OUTGROW_WEIGHT)));
         }
         // The types with pages are drawn more often.
         let kinds = [&Kind::ALL[..], &Kind::ALL[..=Kind::Stream as usize]].concat();

@@ -12,7 +12,7 @@ use ferric_runtime::sim;
 use ferric_server::clients::{Peer, Transport};
 use ferric_server::{Next, Server, ServerOptions, Session};
 use ferric_test_support::client::request;
-use ferric_test_support::{Deadline, Receive};
+use ferric_test_support::{Deadline, Receive, TIMEOUT};
 
 use crate::archive::Archiving;
 use crate::coverage::Source;
@@ -175,6 +175,7 @@ impl Process {
         let mut input = request(command);
         let mut out = Vec::new();
         let deadline = Deadline::start();
+        let _request = sim::Request::begin(&command[0], TIMEOUT);
         loop {
             let progress = self.server.execute(&mut self.session, &input, &mut out, true);
             input.clear();
@@ -195,7 +196,6 @@ impl Process {
                 Next::Waiting => wait("a job", |wake| self.session.wait_for_job(wake).is_none()),
                 Next::Control(control) => panic!("unexpected {control:?}"),
             }
-            deadline.check("the command ends");
         }
         let mut texts = Vec::new();
         flatten(Value::parse(&out).expect("RESP").expect("a reply").0, &mut texts).map(|()| texts)

@@ -16,6 +16,10 @@ const OVERHEAD_BYTES: u64 = 200;
 /// compacted.
 const FILLING_KEY: Key = Key { db: 0, kind: Kind::String, number: 8 };
 const EXCEEDING_KEY: Key = Key { number: 9, ..FILLING_KEY };
+/// The number in the key of the collection that [`Change::Grow`] fills, and its final size.
+const GROWING_NUMBER: u8 = 7;
+const GROWN_ITEMS: usize = 7;
+const GROWN_ITEM_BYTES: usize = 96 << 10;
 
 pub struct Writes<'w> {
     pub rng: &'w mut Rng,
@@ -82,6 +86,8 @@ impl Writes<'_> {
                 Write::Expire(*key, Some(next_deadline_ms()))
             }
             Change::Expire => self.expire()?,
+            Change::Grow => self.grow()?,
+            Change::DeleteGrown => Write::Delete(vec![self.growing()?]),
         }])
     }
 
@@ -139,6 +145,19 @@ impl Writes<'_> {
                 Write::Add(key, (0..count).map(|_| self.item(len)).collect())
             }
         }
+    }
+
+    fn growing(&mut self) -> Option<Key> {
+        self.existing(|key| key.number == GROWING_NUMBER)
+    }
+
+    fn grow(&mut self) -> Option<Write> {
+        let kind = pick(self.rng, &[Kind::Hash, Kind::Set, Kind::SortedSet]);
+        let key = self.growing().unwrap_or(Key { db: 0, kind, number: GROWING_NUMBER });
+        let len = self.state.values.get(&key).map_or(0, |value| value.items.len());
+        let count = pick(self.rng, &[1, 3, GROWN_ITEMS]).min(GROWN_ITEMS.saturating_sub(len));
+        let items = (0..count).map(|_| self.item(GROWN_ITEM_BYTES)).collect();
+        (count > 0).then_some(Write::Add(key, items))
     }
 
     fn remove(&mut self) -> Option<Write> {
