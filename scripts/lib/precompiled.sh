@@ -13,13 +13,14 @@ build_package() {
     "$1" "" "${2:-_build/test/lib/ferricstore/priv/native/libferric_nif.so}"
 }
 
-# check_library_archives <folder> <scratch folder>: their notices, and the glibc that they need.
+# check_library_archives <folder> <scratch folder>: their notices, symbols and oldest glibc.
 check_library_archives() {
   local archive
   for archive in "$1"/libferric_nif-v*.tar.gz; do
     mkdir "$2/${archive##*/}"
     tar -C "$2/${archive##*/}" -xf "$archive"
     "$ROOT/test/install/check-notices" "$2/${archive##*/}"
+    "$ROOT/test/install/check-symbols" "$2/${archive##*/}"
     "$ROOT/scripts/check" glibc "$2/${archive##*/}"
   done
 }
