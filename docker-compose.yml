@@ -1,5 +1,6 @@
 # Three nodes behind HAProxy:  docker compose up -d
 # Their password:              docker compose exec ferricstore cat /secrets/password
+# After a change of source:    docker compose up -d --build
 #
 # FERRICSTORE_PASSWORD chooses a password instead. The nodes share one machine and disk; for
 # separate machines, see docs/operations/cluster.md. deploy/single has a file for one server.
@@ -48,8 +49,6 @@ services:
   ferricstore:
     <<: *node
     build: .
-    # An image left by an older checkout would not understand this file.
-    pull_policy: build
     environment:
       <<: *settings
       FERRICSTORE_NODE_NAME: store@ferricstore

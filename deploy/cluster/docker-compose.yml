@@ -1,6 +1,7 @@
 # Three nodes behind HAProxy, with secrets that you supply. The file in the repository's root
 # generates them instead. In this directory:
 #   FERRICSTORE_PASSWORD=… FERRICSTORE_COOKIE=… docker compose up -d
+# Add --build after a change of source.
 # The nodes share one machine and disk. For separate machines, see docs/operations/cluster.md.
 x-settings: &settings
   FERRICSTORE_CLUSTER_NODES: store@node1,store@node2,store@node3

@@ -4,6 +4,7 @@
 #   docker compose exec node1 ferricstore cluster add-group --yes store@node4 store@node5 store@node6
 #   docker compose exec node1 ferricstore cluster rebalance --yes
 # Only the first start needs the last three, and nodes 4 to 6 are not ready before they are a group.
+# Add --build to the first command after a change of source.
 # The nodes share one machine and disk, so this adds no capacity. docs/operations/sharding.md covers
 # separate machines, and how to remove a group.
 x-settings: &settings

@@ -1,4 +1,5 @@
 # A single server. In this directory:  FERRICSTORE_PASSWORD=… docker compose up -d
+# Add --build after a change of source.
 # The file in the repository's root starts three nodes behind HAProxy.
 services:
   ferricstore:

@@ -1,63 +1,18 @@
 # shellcheck shell=bash
-# Sourced by scripts/check images: the examples that use Compose. They run on a copy of the Compose
-# files in which only the image's name differs.
+# Sourced by scripts/check images: the examples that use Compose, on the files as they are shipped.
 
-PREVIOUS_RELEASE=""
-COMPOSE_DIR="${FERRIC_PEERS:-$ROOT/target/peers}/compose"
-
-# copy_files <checkout> <image>
+# copy_files <checkout>: so that a check can add files beside them.
 copy_files() {
-  mkdir -p "$SCRATCH/checkout"
+  rm -rf "$SCRATCH/checkout"
+  mkdir "$SCRATCH/checkout"
   cp -r "$1/docker-compose.yml" "$1/deploy" "$SCRATCH/checkout"
-  find "$SCRATCH/checkout" -name docker-compose.yml \
-    -exec sed -i "s|image: ferricstore:latest|image: $2|" {} +
 }
 
-# podman_compose <folder> <argument>...
-podman_compose() {
-  (cd "$SCRATCH/checkout/$1" && podman-compose --project-name "$PROJECT" "${@:2}")
-}
-
-# docker_compose <folder> <argument>...: Docker's own Compose, on Podman's implementation of
-# Docker's API. That API cannot take a seccomp profile from a file, so podman_compose covers it.
-docker_compose() (
-  cd "$SCRATCH/checkout" || exit
-  find . -name docker-compose.yml -exec sed -i '/seccomp=.*json/d' {} +
-  cd "$1" || exit
-  DOCKER_HOST="unix://$SCRATCH/api.sock" "$COMPOSE_DIR/bin/docker-compose" \
-    --project-name "$PROJECT" "${@:2}" </dev/null
-)
-
-# has_docker_compose <check>: reports a skip if it has not.
-has_docker_compose() {
-  if [ -d "$COMPOSE_DIR" ] || command -v micromamba >/dev/null; then return 0; fi
-  report_skip "images/$1" "Docker Compose cannot be installed without micromamba"
-  return 1
-}
-
-# has_previous_release <check>: reports a skip if it has not. Leaves PREVIOUS_COMMIT.
+# has_previous_release <check>: reports a skip if it has not.
 has_previous_release() {
-  if PREVIOUS_COMMIT="$(scripts/lib/releases --commit single-server)"; then return 0; fi
+  if [ -d "$SCRATCH/previous" ]; then return 0; fi
   report_skip "images/$1" "this checkout lacks the history of the previous release"
   return 1
-}
-
-# with_both_tools <check> <function> <argument>...: calls the function with a tool, which is
-# podman_compose or docker_compose, and the arguments.
-with_both_tools() {
-  "$2" podman_compose "${@:3}"
-  has_docker_compose "$1" || return 0
-  start_api_service
-  "$2" docker_compose "${@:3}"
-}
-
-start_api_service() {
-  [ -z "$API_SERVICE" ] || return 0
-  [ -d "$COMPOSE_DIR" ] ||
-    micromamba create --quiet --yes --prefix "$COMPOSE_DIR" --channel conda-forge docker-compose=5
-  podman system service --time 0 "unix://$SCRATCH/api.sock" 2>"$SCRATCH/api.log" &
-  API_SERVICE=$!
-  wait_until "Podman's API listens" test -S "$SCRATCH/api.sock"
 }
 
 container_of() { containers | grep -E "[-_]$1[-_]1\$"; }
@@ -71,7 +26,6 @@ await_cluster() {
 
 # A file that is tuned for throughput, with a host directory that the engine creates as root.
 check_tuned() {
-  has_docker_compose tuned || return 0
   mkdir -p "$SCRATCH/checkout"
   cat >"$SCRATCH/checkout/docker-compose.yml" <<YAML
 services:
@@ -84,11 +38,10 @@ services:
     cpuset: "$(sed -n 's/^Cpus_allowed_list:\s*//p' /proc/self/status)"
     mem_swappiness: 0
 YAML
-  start_api_service
-  quietly docker_compose . up -d
+  quietly compose . up -d
   await_ready "$(container_of ferricstore)"
   expect '^OK$' redis SET greeting hello
-  expect 'I/O back end (io_)?uring' podman logs "$(container_of ferricstore)"
+  expect 'I/O back end (io_)?uring' engine logs "$(container_of ferricstore)"
   expect_user 10001 "$(container_of ferricstore)"
   echo "ok: a tuned Compose file with a host directory, a CPU set and no seccomp filter"
 }
@@ -98,19 +51,19 @@ survives_down() {
   expect '"OK"' http "$PUBLISH_ON:6382/set/greeting/hello"
   expect 'Garbage' curl -s "$PUBLISH_ON:6380/dashboard/app.js"
   expect '^OK' redis FERRICSTORE.BACKUP /backups/first
-  expect 'I/O back end (io_)?uring' podman logs "$(container_of "$2")"
-  quietly podman_compose "$1" down --timeout 100
-  quietly podman_compose "$1" up -d
+  expect 'I/O back end (io_)?uring' engine logs "$(container_of "$2")"
+  quietly compose "$1" down --timeout 100
+  quietly compose "$1" up -d
   await_cluster "${@:2}"
   expect '^hello$' redis GET greeting
-  quietly podman exec "$(container_of "$2")" ferricstore check /backups/first
+  quietly engine exec "$(container_of "$2")" ferricstore check /backups/first
 }
 
 # with_secrets <folder> <service>...
 with_secrets() {
   local -x FERRICSTORE_PASSWORD=secret REDISCLI_AUTH=secret FERRICSTORE_COOKIE=another-secret
-  copy_files . "$IMAGE"
-  quietly podman_compose "$1" up -d
+  copy_files .
+  quietly compose "$1" up -d
   await_cluster "${@:2}"
   survives_down "$@"
   echo "ok: $1 has io_uring, and keeps its data and a backup over down and up"
@@ -121,99 +74,94 @@ check_supplied() { with_secrets deploy/cluster node1 node2 node3; }
 
 check_sharded() {
   local -x FERRICSTORE_PASSWORD=secret REDISCLI_AUTH=secret FERRICSTORE_COOKIE=another-secret
-  copy_files . "$IMAGE"
-  quietly podman_compose deploy/sharded up -d
-  wait_until "node1 answers" podman exec "$(container_of node1)" ferricstore rpc :ok
-  quietly podman exec "$(container_of node1)" ferricstore cluster bootstrap
+  copy_files .
+  quietly compose deploy/sharded up -d
+  wait_until "node1 answers" engine exec "$(container_of node1)" ferricstore rpc :ok
+  quietly engine exec "$(container_of node1)" ferricstore cluster bootstrap
   await_cluster node1 node2 node3
   expect '^OK$' redis MSET a 1 b 2
-  quietly podman exec "$(container_of node1)" ferricstore cluster add-group --yes store@node{4,5,6}
-  quietly podman exec "$(container_of node1)" ferricstore cluster rebalance --yes
+  quietly engine exec "$(container_of node1)" ferricstore cluster add-group --yes store@node{4,5,6}
+  quietly engine exec "$(container_of node1)" ferricstore cluster rebalance --yes
   await_cluster node{1..6}
-  expect '^1 .*[0-9]-[0-9].* ready$' podman exec "$(container_of node2)" ferricstore cluster status
+  expect '^1 .*[0-9]-[0-9].* ready$' engine exec "$(container_of node2)" ferricstore cluster status
   expect '^OK' redis FERRICSTORE.BACKUP /backups/first
-  quietly podman_compose deploy/sharded down --timeout 100
-  quietly podman_compose deploy/sharded up -d
+  quietly compose deploy/sharded down --timeout 100
+  quietly compose deploy/sharded up -d
   await_cluster node{1..6}
   expect '^"1","2"$' redis --csv MGET a b
-  quietly podman exec "$(container_of node1)" ferricstore check /backups/first/group-1
-  quietly podman exec "$(container_of node1)" ferricstore cluster remove-group 1 --yes
-  quietly podman_compose deploy/sharded stop node{4,5,6}
-  expect '^"1","2"$' podman exec "$(container_of node1)" ferricstore cli --csv MGET a b
+  quietly engine exec "$(container_of node1)" ferricstore check /backups/first/group-1
+  quietly engine exec "$(container_of node1)" ferricstore cluster remove-group 1 --yes
+  quietly compose deploy/sharded stop node{4,5,6}
+  expect '^"1","2"$' engine exec "$(container_of node1)" ferricstore cli --csv MGET a b
   echo "ok: deploy/sharded grows, keeps both groups and their backup over down and up, and shrinks"
 }
 
 check_fresh() {
   local -x REDISCLI_AUTH
   local node
-  copy_files . "$IMAGE"
-  quietly podman_compose . up -d
+  copy_files .
+  quietly compose . up -d
   node="$(container_of ferricstore)"
   await_ready "$node"
-  REDISCLI_AUTH="$(podman exec "$node" cat /secrets/password)"
+  REDISCLI_AUTH="$(engine exec "$node" cat /secrets/password)"
   [[ "$REDISCLI_AUTH" =~ ^[0-9a-f]{48}$ ]] || fail "the generated password is '$REDISCLI_AUTH'"
   await_cluster node2 node3
   expect 'NOAUTH' env -u REDISCLI_AUTH redis-cli -h "$PUBLISH_ON" PING
-  expect '^PONG$' podman exec "$node" ferricstore cli PING
+  expect '^PONG$' engine exec "$node" ferricstore cli PING
   survives_down . ferricstore node2 node3
   echo "ok: the root file starts three nodes without preparation, and keeps its secrets"
 }
 
 check_variables() {
-  with_both_tools variables passes_variables . ferricstore node2 node3
-  with_both_tools variables passes_variables deploy/cluster node1 node2 node3
+  passes_variables . ferricstore node2 node3
+  passes_variables deploy/cluster node1 node2 node3
 }
 
-# passes_variables <tool> <folder> <service>...
+# passes_variables <folder> <service>...
 passes_variables() {
   local -x FERRICSTORE_PASSWORD=secret REDISCLI_AUTH=secret FERRICSTORE_COOKIE=another-secret
   local node
-  copy_files . "$IMAGE"
+  copy_files .
   printf 'FERRICSTORE_%s\n' REDIS_CLUSTER_PORT=7379 SENTINEL_PORT=26379 SENTINEL_MASTERS=shop \
-    "SENTINEL_PASSWORD='two words'" MAX_MEMORY=2gb >"$SCRATCH/checkout/$2/.env"
-  quietly "$1" "$2" up -d --no-build
-  await_cluster "${@:3}"
+    "SENTINEL_PASSWORD='two words'" MAX_MEMORY=2gb >"$SCRATCH/checkout/$1/.env"
+  quietly compose "$1" up -d
+  await_cluster "${@:2}"
   node="$(container_of node2)"
-  expect 'memory budget 2048 MiB' podman logs "$node"
+  expect 'memory budget 2048 MiB' engine logs "$node"
   expect '^cluster_state:ok' on_port "$node" 7379 CLUSTER INFO
   REDISCLI_AUTH="two words" expect '^6383$' on_port "$node" 26379 \
     SENTINEL GET-MASTER-ADDR-BY-NAME shop
   expect 'NOAUTH' on_port "$node" 26379 SENTINEL MASTERS
-  rm "$SCRATCH/checkout/$2/.env"
   remove_containers
-  echo "ok: ${1/_/-} passes the variables of $2/.env to the nodes"
+  echo "ok: the variables of $1/.env reach the nodes"
 }
 
 # on_port <container> <port> <command>...: for a port that is not published.
 on_port() {
   local address
-  address="$(podman inspect -f '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' "$1")"
+  address="$(engine inspect -f '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' "$1")"
   timeout 20 redis-cli -h "$address" -p "$2" "${@:3}"
 }
 
-check_clients() { with_both_tools clients serves_clients; }
-
-# serves_clients <tool>
-serves_clients() {
+check_clients() {
   local -x REDISCLI_AUTH ANNOUNCE_HOST="$PUBLISH_ON"
   local service
-  copy_files . "$IMAGE"
-  quietly "$1" . up -d --no-build
+  copy_files .
+  quietly compose . up -d
   await_ready "$(container_of ferricstore)"
-  REDISCLI_AUTH="$(podman exec "$(container_of ferricstore)" cat /secrets/password)"
+  REDISCLI_AUTH="$(engine exec "$(container_of ferricstore)" cat /secrets/password)"
   await_cluster node2 node3
   run_workload standalone 6379
   for service in ferricstore node2 node3; do
     expect '^1000$' on_port "$(container_of "$service")" 6379 GET '{standalone}:count'
   done
 
-  quietly "$1" . down --timeout 100
-  quietly "$1" . -f docker-compose.yml -f deploy/compose-discovery.yml up -d --no-build
+  quietly compose . down --timeout 100
+  quietly compose . -f docker-compose.yml -f deploy/compose-discovery.yml up -d
   await_cluster ferricstore node2 node3
   run_workload cluster 7102
   run_workload sentinel 7203
-  remove_containers
-  echo "ok: under ${1/_/-}, three nodes serve redis-py in standalone, cluster and Sentinel mode"
+  echo "ok: three nodes serve redis-py in standalone, cluster and Sentinel mode"
 }
 
 # run_workload <mode> <port>: with Debian's Python, for which python3-redis is installed.
@@ -221,25 +169,84 @@ run_workload() {
   quietly timeout 120 /usr/bin/python3 test/images/workload.py "$1" "$PUBLISH_ON" "$2"
 }
 
+check_failover() {
+  local -x FERRICSTORE_PASSWORD=secret REDISCLI_AUTH=secret
+  copy_files .
+  quietly compose . up -d
+  await_cluster ferricstore node2 node3
+  write_keys
+  start_writers
+  lose_node "$(leader)"
+  lose_node "$(leader)"
+  stop_writers
+  expect_every_key
+  echo "ok: two killed leaders lose none of $(acknowledged) acknowledged writes"
+}
+
+check_repeated() {
+  local -x FERRICSTORE_PASSWORD=secret REDISCLI_AUTH=secret FERRICSTORE_COOKIE=another-secret
+  restarts_only_on_request . ferricstore node2 node3
+  restarts_only_on_request deploy/single ferricstore
+  restarts_only_on_request deploy/cluster node1 node2 node3
+}
+
+# restarts_only_on_request <folder> <service>...
+restarts_only_on_request() {
+  # The older builder, because Compose reaches BuildKit only through a plugin that Debian 12 lacks.
+  local -x DOCKER_BUILDKIT=0
+  local before service
+  copy_files .
+  quietly engine rmi "$IMAGE"
+  change_source first
+  quietly compose "$1" up -d
+  await_cluster "${@:2}"
+  write_keys
+
+  before="$(start_times)"
+  change_source second
+  quietly compose "$1" up -d
+  [ "$(start_times)" = "$before" ] || fail "$1: a repeated up has restarted a container"
+
+  quietly compose "$1" up -d --build
+  await_cluster "${@:2}"
+  for service in "${@:2}"; do
+    expect '^second$' engine exec "$(container_of "$service")" printenv SOURCE
+  done
+  expect_every_key
+  remove_containers
+  engine tag "$TESTED_IMAGE" "$IMAGE"
+  echo "ok: in $1, the first up builds, a repeated up restarts nothing, and up --build upgrades"
+}
+
+# change_source <name>: the next build gives another image, in seconds. With containerd's image
+# store, every build does, even of the same source.
+change_source() {
+  printf 'FROM %s\nENV SOURCE=%s\n' "$TESTED_IMAGE" "$1" >"$SCRATCH/checkout/Dockerfile"
+}
+
+start_times() {
+  containers | sort | xargs "$ENGINE" inspect --format '{{.Id}} {{.State.StartedAt}}'
+}
+
 # An operator of the previous release who wants to keep one server.
 check_stay() {
-  has_docker_compose stay && has_previous_release stay || return 0
+  has_previous_release stay || return 0
   local -x REDISCLI_AUTH=secret FERRICSTORE_PASSWORD=secret
   run_previous_release
-  copy_files . "$IMAGE"
-  quietly docker_compose deploy/single up -d --no-build
+  copy_files .
+  quietly compose deploy/single up -d
   await_cluster ferricstore
-  expect "$IMAGE\$" podman inspect --format '{{.ImageName}}' "$(container_of ferricstore)"
+  expect_current_image ferricstore
   expect_every_key
   echo "ok: deploy/single serves the previous release's volume"
 }
 
 check_takeover() {
-  has_docker_compose takeover && has_previous_release takeover || return 0
+  has_previous_release takeover || return 0
   local -x REDISCLI_AUTH="it's a \$ecret #1"
   run_previous_release
-  copy_files . "$IMAGE"
-  FERRICSTORE_PASSWORD="$REDISCLI_AUTH" quietly docker_compose . up -d --no-build
+  copy_files .
+  FERRICSTORE_PASSWORD="$REDISCLI_AUTH" quietly compose . up -d
   await_cluster ferricstore node2 node3
   [ "$(containers | wc -l)" -eq 4 ] || fail "the old container is left: $(containers)"
   expect_every_key
@@ -251,8 +258,8 @@ check_takeover() {
   stop_writers
 
   # Without the variable, the password stays.
-  quietly docker_compose . down
-  quietly docker_compose . up -d --no-build
+  quietly compose . down
+  quietly compose . up -d
   await_cluster ferricstore node2 node3
   expect_every_key
   echo "ok: the previous release's volume is taken over, and two killed nodes lose none of its" \
@@ -260,19 +267,25 @@ check_takeover() {
   restore_backup
 }
 
-# Leaves the previous release's Compose file running, with keys that SCRATCH/keys lists.
+# Leaves the previous release's Compose file running, with the keys of write_keys. The image's name
+# then stands for the current release again, as it does after `up --build` has built it.
 run_previous_release() {
-  local previous="ferricstore:$PROJECT-previous"
-  if [ ! -d "$SCRATCH/previous" ]; then
-    [ -n "$PREVIOUS_RELEASE" ] || PREVIOUS_RELEASE="$(scripts/lib/releases single-server)"
-    mkdir "$SCRATCH/previous"
-    git archive "$PREVIOUS_COMMIT" | tar -x -C "$SCRATCH/previous"
-    build_image "$previous" "$SCRATCH/previous" "$PREVIOUS_RELEASE"
-  fi
-  start_api_service
-  copy_files "$SCRATCH/previous" "$previous"
-  FERRICSTORE_PASSWORD="$REDISCLI_AUTH" quietly docker_compose . up -d --no-build
+  load_image "$SCRATCH/previous.tar" "$IMAGE"
+  copy_files "$SCRATCH/previous"
+  FERRICSTORE_PASSWORD="$REDISCLI_AUTH" quietly compose . up -d
   wait_until "the previous release answers" serves
+  write_keys
+  engine tag "$TESTED_IMAGE" "$IMAGE"
+}
+
+# expect_current_image <service>
+expect_current_image() {
+  expect "^$(engine image inspect --format '{{.Id}}' "$IMAGE")\$" \
+    engine inspect --format '{{.Image}}' "$(container_of "$1")"
+}
+
+# Lists them in SCRATCH/keys.
+write_keys() {
   seq -f 'old:%g' 5000 >"$SCRATCH/keys"
   expect 'errors: 0, replies: 5000' redis --pipe < <(sed 's/.*/SET & &\r/' "$SCRATCH/keys")
   expect '^3$' redis -n 5 RPUSH list a b c
@@ -288,7 +301,7 @@ expect_every_key() {
 }
 
 leader() {
-  podman exec "$(container_of node2)" ferricstore cluster status |
+  engine exec "$(container_of node2)" ferricstore cluster status |
     sed -n '1s/.*leader: store@\([a-z0-9]*\).*/\1/p'
 }
 
@@ -297,10 +310,10 @@ lose_node() {
   local container
   container="$(container_of "$1")"
   await_writes
-  podman kill "$container" >/dev/null
+  engine kill "$container" >/dev/null
   await_writes
   expect '^5000$' xargs -a "$SCRATCH/keys" timeout 20 redis-cli -h "$PUBLISH_ON" EXISTS
-  podman start "$container" >/dev/null
+  engine start "$container" >/dev/null
   await_ready "$container"
 }
 
@@ -341,15 +354,15 @@ await_writes() {
 
 # The steps of docs/operations/deployment.md.
 restore_backup() {
-  expect '^OK' docker_compose . exec ferricstore ferricstore cli FERRICSTORE.BACKUP /backups/monday
-  quietly docker_compose . cp ferricstore:/backups/monday "$SCRATCH"
+  expect '^OK' compose . exec ferricstore ferricstore cli FERRICSTORE.BACKUP /backups/monday
+  quietly compose . cp ferricstore:/backups/monday "$SCRATCH"
   [ -s "$SCRATCH/monday/STORE" ] || fail "the backup was not copied to the host"
   expect '^OK$' redis FLUSHALL
-  quietly docker_compose . exec ferricstore ferricstore check /backups/monday
-  quietly docker_compose . down
-  quietly podman volume rm "$PROJECT"_data{,2,3}
-  quietly docker_compose . run --rm --pull never ferricstore sh -c 'cp -R /backups/monday/. /data'
-  quietly docker_compose . up -d --no-build
+  quietly compose . exec ferricstore ferricstore check /backups/monday
+  quietly compose . down
+  quietly engine volume rm "$PROJECT"_data{,2,3}
+  quietly compose . run --rm ferricstore sh -c 'cp -R /backups/monday/. /data'
+  quietly compose . up -d
   await_cluster ferricstore node2 node3
   expect_every_key
   echo "ok: the cluster is restored from a backup"

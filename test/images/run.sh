@@ -5,13 +5,13 @@ RESTRICTED=(--read-only --tmpfs /tmp --cap-drop ALL --security-opt no-new-privil
 
 # start <option>... <image> [argument]...: replaces the container PROJECT and waits for it.
 start() {
-  podman rm --ignore --force --time 0 --volumes "$PROJECT" >/dev/null
-  quietly podman run --detach --name "$PROJECT" --publish "$PUBLISH_ON:6379-6380:6379-6380" "$@"
+  if [ -n "$(containers)" ]; then remove_container "$PROJECT"; fi
+  quietly engine run --detach --name "$PROJECT" --publish "$PUBLISH_ON:6379-6380:6379-6380" "$@"
   await_ready "$PROJECT"
 }
 
-inside() { podman exec "$PROJECT" "$@"; }
-once() { timeout 120 podman run --rm --name "$PROJECT-once" --network none "$@"; }
+inside() { engine exec "$PROJECT" "$@"; }
+once() { timeout 120 "$ENGINE" run --rm --name "$PROJECT-once" --network none "$@"; }
 
 # new_directory: prints the path of an empty directory of root's, such as Docker creates.
 new_directory() {
@@ -25,13 +25,16 @@ check_defaults() {
   start --volume "${PROJECT}_data:/data" "$IMAGE"
   expect_user 10001 "$PROJECT"
   expect '^OK$' inside ferricstore cli SET greeting hello
-  expect 'I/O back end posix' podman logs "$PROJECT"
-  expect 'io_uring +refused' inside ferricstore doctor
+  # Docker's default profile allows io_uring before version 25.
+  if [ "$ENGINE" = podman ]; then
+    expect 'I/O back end posix' engine logs "$PROJECT"
+    expect 'io_uring +refused' inside ferricstore doctor
+  fi
   expect 'PROBLEM +file system +overlay' inside ferricstore doctor --data-dir /tmp
   expect 'DENIED' redis PING
   expect 'only at localhost' curl -s -H 'host: localhost' "$PUBLISH_ON:6380/dashboard/figures"
-  podman stop "$PROJECT" >/dev/null
-  expect '^0$' podman inspect --format '{{.State.ExitCode}}' "$PROJECT"
+  engine stop "$PROJECT" >/dev/null
+  expect '^0$' engine inspect --format '{{.State.ExitCode}}' "$PROJECT"
 
   start --volume "${PROJECT}_data:/data" --volume "${PROJECT}_backups:/backups" \
     --env FERRICSTORE_PASSWORD=secret "$IMAGE"
@@ -52,7 +55,7 @@ check_options() {
   echo "requirepass from-file" >"$directory/redis.conf"
   start --volume "$directory:/etc/redis:ro" "$IMAGE" /etc/redis/redis.conf
   REDISCLI_AUTH=from-file expect '^PONG$' redis PING
-  REDISCLI_AUTH=from-file expect '^PONG$' podman run --rm --network "container:$PROJECT" \
+  REDISCLI_AUTH=from-file expect '^PONG$' engine run --rm --network "container:$PROJECT" \
     --env REDISCLI_AUTH "$IMAGE" redis-cli PING
 
   expect 'cannot start.*no-such-option' once "$IMAGE" redis-server --no-such-option 1
@@ -111,9 +114,20 @@ check_seccomp() {
 JSON
   for profile in deploy/seccomp.json "$SCRATCH/permissive.json"; do
     serves_as 10001 --security-opt "seccomp=$profile" --volume "$(new_directory):/data"
-    expect 'I/O back end (io_)?uring' podman logs "$PROJECT"
+    expect 'I/O back end (io_)?uring' engine logs "$PROJECT"
   done
   echo "ok: io_uring under our seccomp profile and under a permissive one"
+}
+
+# The steps of docs/operations/troubleshooting.md.
+check_stack_trace() {
+  local process
+  serves_as 10001 "${RESTRICTED[@]}" --security-opt seccomp=deploy/seccomp.json
+  process="$(engine inspect --format '{{.State.Pid}}' "$PROJECT")"
+  expect '^#[0-9]+ .* in .*ferric_engine::' \
+    timeout 120 gdb -batch -p "$process" -ex 'thread apply all backtrace'
+  expect '^hello$' inside ferricstore cli GET greeting
+  echo "ok: gdb on the host names the server's functions, and the server then continues"
 }
 
 # A Deployment's replicas are unrelated servers, so one with each kind of volume stands for all.
@@ -147,7 +161,7 @@ YAML
     expect '^OK$' redis SET greeting hello
     container="$(containers | grep -e '-store$')"
     expect_user 10001 "$container"
-    expect 'single server.*FERRICSTORE_CLUSTER_NODES' podman logs "$container"
+    expect 'single server.*FERRICSTORE_CLUSTER_NODES' engine logs "$container"
     remove_containers
   done
   echo "ok: a Deployment's pod serves, and says that it is a single server"
