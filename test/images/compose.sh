@@ -272,6 +272,8 @@ check_takeover() {
 run_previous_release() {
   load_image "$SCRATCH/previous.tar" "$IMAGE"
   copy_files "$SCRATCH/previous"
+  # Under that release's own profile, no thread starts on Docker Engine 20.10.
+  cp deploy/seccomp.json "$SCRATCH/checkout/deploy"
   FERRICSTORE_PASSWORD="$REDISCLI_AUTH" quietly compose . up -d
   wait_until "the previous release answers" serves
   write_keys
