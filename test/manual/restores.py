@@ -2,7 +2,7 @@
 
 import shutil
 
-from cluster import Node, await_ready, expect_service, start_all
+from cluster import Node, await_ready, expect_service, http_get
 from machines import Network
 from pages import Example, Page
 
@@ -15,6 +15,19 @@ def add_nodes(network: Network, pages: dict[str, Page]) -> list[Node]:
     for node in nodes:
         node.configure(f"export FERRICSTORE_ARCHIVE='{network.directory}/bucket'")
     return nodes
+
+
+def start_together(nodes: list[Node]) -> None:
+    """Returns when the nodes run, which need not make them ready."""
+    for node in nodes:
+        node.server.start("bin/ferricstore start")
+    for node in nodes:
+        node.shell.poll(http_get("/health/live"))
+
+
+def start_ready(nodes: list[Node]) -> None:
+    start_together(nodes)
+    await_ready(nodes)
 
 
 def transfer(source: Node, directory: str, target: Node, destination: str) -> None:
@@ -30,7 +43,7 @@ def take_over(leader: Node, command: Example | str) -> None:
 def restore_cluster(network: Network, pages: dict[str, Page]) -> None:
     nodes = add_nodes(network, pages)
     leader, target = nodes[:2]
-    start_all(nodes)
+    start_ready(nodes)
     leader.lead()
     leader.shell.run("redis-cli -e SET day monday", "redis-cli -e FERRICSTORE.BACKUP /backups/a")
     leader.shell.run("redis-cli -e DEL day")
@@ -41,7 +54,7 @@ def restore_cluster(network: Network, pages: dict[str, Page]) -> None:
     copy, status, takeover = pages["restore"].section("Start a cluster")
     transfer(leader, "backups/a", target, "restored")
     target.shell.run(copy)
-    start_all(nodes)
+    start_ready(nodes)
     target.shell.run(status)
     take_over(target, takeover)
     expect_service(nodes)
@@ -54,12 +67,11 @@ def restore_groups(network: Network, pages: dict[str, Page]) -> None:
     names = [it.name for it in second]
     for node in second:
         node.configure(f"FERRICSTORE_CLUSTER_NODES+=,{','.join(names)}")
-    start_all(first)
+    start_ready(first)
     # "a" has the slot 15495, and "b" the slot 3300.
     shell.run("redis-cli -e MSET day monday a unsharded b unsharded")
     unsharded_time = mark_time(first)
-    for node in second:
-        node.start()
+    start_together(second)
     shell.run(f"bin/ferricstore cluster add-group --yes {' '.join(names)}")
     shell.run("bin/ferricstore cluster move --slots 8192-16383 --to 1 --yes")
     shell.run("redis-cli -e MSET a right b right")
@@ -75,8 +87,9 @@ def restore_groups(network: Network, pages: dict[str, Page]) -> None:
     shell.run(f"{restore} --to '{right_time}'", copy_0)
     transfer(first[0], "restored/group-1", second[0], "restored/group-1")
     second[0].shell.run(copy_1)
+    start_together(nodes)
     for node in nodes:
-        node.start()
+        node.shell.poll("redis-cli INFO | grep ferricstore_group")
     shell.run(meet)
     await_ready(nodes)
     shell.run(status)
@@ -91,7 +104,7 @@ def restore_groups(network: Network, pages: dict[str, Page]) -> None:
         node.erase()
     second[0].shell.run("rm -r /restored", f"{restore} --group 1 --to '{kept_time}'")
     second[0].shell.run("cp -a /restored/. /data")
-    start_all(second)
+    start_ready(second)
     take_over(second[0], takeover)
     expect_values(nodes, "kept", "later")
 
@@ -99,7 +112,7 @@ def restore_groups(network: Network, pages: dict[str, Page]) -> None:
         node.erase()
     shell.run("rm -r /restored", f"{restore} --to '{unsharded_time}'", copy_0)
     assert shell.run("ls /restored") == "group-0"
-    start_all(first)
+    start_ready(first)
     take_over(first[0], takeover_0)
     expect_values(first, "unsharded", "unsharded")
 
