@@ -152,6 +152,10 @@ fn open_store(options: OpenOptions, opening: &Opening) -> Result<Store, Refusal>
     let shares_memory = options.max_memory == 0;
     let is_embedded = !options.standalone;
     let (mut engine_options, server_options) = settings(options)?;
+    if let Some(warning) = budget::warning(engine_options.max_memory) {
+        log::warn!("{warning}");
+    }
+    engine_options.max_memory = budget::capped(engine_options.max_memory);
     budget::limit_index(&mut engine_options);
     let max_memory = engine_options.max_memory;
     if is_embedded {
@@ -163,9 +167,6 @@ fn open_store(options: OpenOptions, opening: &Opening) -> Result<Store, Refusal>
     engine_options.cancelled = Arc::clone(&opening.0);
     if let Some(cluster) = &cluster {
         cluster.join(&mut engine_options).map_err(|why| (atoms::config(), why))?;
-    }
-    if let Some(warning) = budget::warning(engine_options.max_memory) {
-        log::warn!("{warning}");
     }
     let opened =
         ferric_server::open(engine_options, server_options).map_err(|error| match &cluster {

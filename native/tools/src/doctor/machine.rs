@@ -3,7 +3,8 @@
 
 use std::path::Path;
 
-use ferric_server::machine::cores;
+use ferric_server::machine::swap::{may_swap, swappiness};
+use ferric_server::machine::{budget, cores};
 
 use super::finding::{Finding, Read};
 
@@ -14,15 +15,19 @@ pub(super) fn examine(read: Read<'_>, cores: usize, clients: u64) -> Vec<Finding
         .collect()
 }
 
+/// Reports a budget that does not fit the memory limit. `setting` is 0 for the default.
+pub(super) fn memory(setting: u64) -> Option<Finding> {
+    let wanted = if setting == 0 { budget::share_of_machine() } else { setting };
+    let warning = budget::warning(wanted)?;
+    let found = format!("a budget of {} MiB", budget::capped(wanted) >> 20);
+    Some(Finding::new("memory", found).advise(&warning))
+}
+
 fn swap(read: Read<'_>) -> Option<Finding> {
-    let number = |path: &str| read(Path::new(path))?.trim().parse::<u64>().ok();
-    let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
-    let group = groups.lines().find_map(|line| line.strip_prefix("0::")).unwrap_or_default();
-    let is_forbidden = number(&format!("/sys/fs/cgroup{group}/memory.swap.max")) == Some(0);
-    if is_forbidden || read(Path::new("/proc/swaps"))?.lines().count() < 2 {
+    if !may_swap(read)? {
         return Some(Finding::new("swap", "none"));
     }
-    let swappiness = number("/proc/sys/vm/swappiness")?;
+    let swappiness = swappiness(read)?;
     let remedy = "All clients of a thread wait while a page is swapped in. Run: sysctl vm.swappiness=0\nFor a container, set --memory-swap equal to --memory.";
     Some(
         Finding::new("swap", format!("on, swappiness {swappiness}"))

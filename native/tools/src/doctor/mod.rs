@@ -137,6 +137,7 @@ fn check(target: Target, findings: &mut impl Extend<Finding>) -> Result<(), Find
     findings.extend(metrics::disk_limit(&metrics));
     findings.extend(cloud_tier::examine(&settings, data));
     findings.extend(cloud_tier::describe(&metrics));
+    findings.extend(machine::memory(settings.get("max-memory").integer().unwrap_or(0)));
     findings.extend(machine::examine(&read, cores, effective.max_clients as u64));
     findings.extend(settings::examine(
         &settings,

@@ -1,4 +1,4 @@
-//! The default memory budget of a store.
+//! The memory budget of a store: its default, and its limits on this machine.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use ferric_runtime::thread;
 
 use super::control_groups::Read;
 use super::memory_limits::{Usage, limits};
+use super::swap::may_swap;
 use crate::base::platform::{Os, Platform};
 
 /// The smallest budget, in bytes: enough for the log's buffers and some data.
@@ -49,13 +50,30 @@ fn runtime_bytes(threads: usize) -> u64 {
     RUNTIME_BYTES + threads.saturating_sub(INCLUDED_THREADS) as u64 * THREAD_BYTES
 }
 
-/// A warning for the operator if a budget of this many bytes is likely to get the process killed.
-pub fn warning(budget: u64) -> Option<String> {
-    warning_under(available_here()?, runtime_here(), budget)
+/// The budget that a store gets if this many bytes are `wanted`. It is less if they would leave the
+/// runtime too little of the memory limit, unless the process may swap.
+pub fn capped(wanted: u64) -> u64 {
+    let limit = available_here().filter(|_| !may_swap_here());
+    limit.map_or(wanted, |limit| capped_under(limit, runtime_here(), wanted))
+}
+
+fn capped_under(limit: u64, runtime: u64, wanted: u64) -> u64 {
+    let rest = limit.saturating_sub(runtime);
+    if wanted <= rest { wanted } else { (rest / 100 * PERCENT_OF_REST).max(MIN) }
+}
+
+/// Systems other than Linux have no hard limits.
+fn may_swap_here() -> bool {
+    may_swap(&Os::read_system_file).unwrap_or(true)
+}
+
+/// A warning for the operator if a budget of this many bytes does not fit the memory limit.
+pub fn warning(wanted: u64) -> Option<String> {
+    warning_under(available_here()?, runtime_here(), wanted, capped(wanted))
 }
 
 /// Keeps a store's index and requests within the memory of this machine or container, also while
-/// it opens. A budget above that memory is taken to mean that there is swap space.
+/// it opens. The budget must be [`capped`], so one above that memory means that there is swap space.
 pub fn limit_index(options: &mut Options) {
     let limit = available_here().filter(|limit| options.max_memory <= *limit);
     options.available_memory = limit.map(|it| it.saturating_sub(runtime_here()).max(MIN));
@@ -123,8 +141,7 @@ fn start_guard(limit: u64, used: impl Fn() -> u64) -> impl Fn() -> Result<(), St
             false => Ok(()),
             true => Err(format!(
                 "the index of this store's keys does not fit into the memory limit of {} MiB. Raise \
-                 the limit, or free what else counts toward it; to use swap space instead, set \
-                 FERRICSTORE_MAX_MEMORY above it",
+                 the limit, or free what else counts toward it",
                 limit >> 20
             )),
         }
@@ -149,8 +166,8 @@ fn share_of_limit(limit: u64, runtime: u64) -> u64 {
     (limit / 100 * PERCENT_OF_ALL).min(limit.saturating_sub(runtime) / 100 * PERCENT_OF_REST)
 }
 
-fn warning_under(limit: u64, runtime: u64, budget: u64) -> Option<String> {
-    let [limit_mib, budget_mib, runtime_mib] = [limit, budget, runtime].map(|bytes| bytes >> 20);
+fn warning_under(limit: u64, runtime: u64, wanted: u64, budget: u64) -> Option<String> {
+    let [limit_mib, wanted_mib, runtime_mib] = [limit, wanted, runtime].map(|bytes| bytes >> 20);
     if share_of_limit(limit, runtime) < MIN {
         let remedy = if runtime > RUNTIME_BYTES {
             ", or lower FERRICSTORE_THREADS"
@@ -162,18 +179,22 @@ fn warning_under(limit: u64, runtime: u64, budget: u64) -> Option<String> {
              {runtime_mib} MiB, so the kernel may kill the server. Raise the limit{remedy}"
         ));
     }
-    (budget > limit - runtime).then(|| {
+    (wanted > limit - runtime).then(|| {
+        let effect = match budget < wanted {
+            true => format!("the budget is capped at {} MiB", budget >> 20),
+            false => "the server will swap, and is killed if the swap space runs out".into(),
+        };
         format!(
-            "the memory budget of {budget_mib} MiB and the runtime's {runtime_mib} MiB exceed the \
-             memory limit of {limit_mib} MiB, so the kernel may kill the server as the data grow. \
-             Raise the limit, or lower FERRICSTORE_MAX_MEMORY to {} MiB",
+            "the memory budget of {wanted_mib} MiB and the runtime's {runtime_mib} MiB exceed the \
+             memory limit of {limit_mib} MiB, so {effect}. Raise the limit, or lower \
+             FERRICSTORE_MAX_MEMORY to {} MiB",
             share_of_limit(limit, runtime) >> 20
         )
     })
 }
 
 /// Total memory of the machine, in bytes.
-fn machine_memory(read: Read<'_>) -> Option<u64> {
+pub(super) fn machine_memory(read: Read<'_>) -> Option<u64> {
     let text = read(Path::new("/proc/meminfo"))?;
     let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     let kilobytes = line.split_ascii_whitespace().next()?.parse::<u64>().ok()?;
@@ -296,23 +317,32 @@ mod tests {
         for limit in [160 << 20, 256 << 20, 512 << 20, GIB, 64 * GIB] {
             let budget = share_of_limit(limit, RUNTIME_BYTES);
             assert!(budget >= MIN && budget + budget / 4 + RUNTIME_BYTES < limit, "{limit}");
-            assert_eq!(warning_under(limit, RUNTIME_BYTES, budget), None);
+            assert_eq!(warning_under(limit, RUNTIME_BYTES, budget, budget), None);
+            assert_eq!(capped_under(limit, RUNTIME_BYTES, budget), budget);
         }
     }
 
     #[test]
     fn a_limit_that_is_too_small_or_a_budget_above_it_is_named() {
-        let text = warning_under(128 << 20, RUNTIME_BYTES, MIN).expect("a warning");
+        let text = warning_under(128 << 20, RUNTIME_BYTES, MIN, MIN).expect("a warning");
         assert!(text.contains("limit of 128 MiB is too small"), "{text}");
-        let text = warning_under(256 << 20, RUNTIME_BYTES, GIB).expect("a warning");
+        let text = warning_under(256 << 20, RUNTIME_BYTES, GIB, 95 << 20).expect("a warning");
         assert!(text.contains("budget of 1024 MiB") && text.contains("limit of 256 MiB"), "{text}");
+        assert!(text.contains("capped at 95 MiB"), "{text}");
+    }
+
+    #[test]
+    fn a_budget_that_leaves_the_runtime_too_little_is_capped() {
+        let mib = |wanted: u64| capped_under(256 << 20, RUNTIME_BYTES, wanted << 20) >> 20;
+        assert_eq!([16, 128, 129, 256, 384].map(mib), [16, 128, 95, 95, 95]);
+        assert_eq!(capped_under(100 << 20, RUNTIME_BYTES, GIB), MIN);
     }
 
     #[test]
     fn many_threads_take_their_memory_from_the_budget() {
         let budget_mib = |threads| share_of_limit(512 << 20, runtime_bytes(threads)) >> 20;
         assert_eq!([2, 4, 64].map(budget_mib), [287, 287, 152]);
-        let text = warning_under(256 << 20, runtime_bytes(64), MIN).expect("a warning");
+        let text = warning_under(256 << 20, runtime_bytes(64), MIN, MIN).expect("a warning");
         assert!(text.contains("lower FERRICSTORE_THREADS"), "{text}");
     }
 

@@ -5,4 +5,5 @@ mod control_groups;
 pub mod cores;
 mod memory_limits;
 pub mod shards;
+pub mod swap;
 pub mod threads;
