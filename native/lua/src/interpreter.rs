@@ -84,7 +84,7 @@ impl Interpreter {
         let state = State::new();
         let stack = state.stack();
         let text = include_str!("sandbox.lua").as_bytes();
-        assert!(state::compile(stack, text, SANDBOX.to_bytes()), "the sandbox compiles");
+        assert!(state::compile(stack, text, SANDBOX.to_bytes(), None), "the sandbox compiles");
         stack.get_element(ffi::LUA_REGISTRYINDEX, state::PROXIES);
         api::push_library(stack, version);
         stack.push_table(0, 4);
@@ -125,8 +125,22 @@ impl Interpreter {
     /// # Errors
     /// Lua's compile error.
     pub fn compile(&self, source: &[u8], name: &str) -> Result<Chunk, String> {
+        self.compile_within(source, name, usize::MAX)
+    }
+
+    /// [`Interpreter::compile`], which fails if it takes more than `memory` bytes, or the meter
+    /// denies them.
+    ///
+    /// # Errors
+    /// Lua's compile error.
+    pub fn compile_within(
+        &self,
+        source: &[u8],
+        name: &str,
+        memory: usize,
+    ) -> Result<Chunk, String> {
         let stack = self.state.stack();
-        if state::compile(stack, source, name.as_bytes()) {
+        if state::compile(stack, source, name.as_bytes(), Some(memory)) {
             // A script can reach its environment only by assigning to a global variable. Without
             // that it needs no read-only proxy, which would double the cost of reading one.
             if !stack.may_assign_globals(-1) {

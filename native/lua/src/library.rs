@@ -50,7 +50,7 @@ impl Interpreter {
     ) -> Result<Vec<Registered>, Vec<u8>> {
         let stack = self.begin(allowance);
         stack.get_element(ffi::LUA_REGISTRYINDEX, state::LOAD);
-        let loaded = if !state::compile(stack, source, CHUNK_NAME) {
+        let loaded = if !state::compile(stack, source, CHUNK_NAME, Some(allowance.memory)) {
             Err([b"ERR Error compiling function: ", stack.to_text(-1).unwrap_or_default()].concat())
         } else {
             self.state.set_environment(state::LIBRARIES);

@@ -309,7 +309,7 @@ unsafe extern "C-unwind" fn uncaught(state: *mut ffi::lua_State) -> c_int {
 
 /// Compiles `text`. Pushes the function, or nil and the compile error.
 fn loaded(stack: Stack<'_>, text: &[u8], name: &[u8]) -> Outcome {
-    if state::compile(stack, text, name) {
+    if state::compile(stack, text, name, None) {
         return Ok(1);
     }
     stack.push_nil();

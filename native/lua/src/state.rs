@@ -145,7 +145,8 @@ unsafe extern "C-unwind" fn panic(_: *mut ffi::lua_State) -> c_int {
 }
 
 /// Compiles `text` and pushes the function. On failure, pushes the error and returns false.
-pub(crate) fn compile(stack: Stack<'_>, text: &[u8], name: &[u8]) -> bool {
+/// Outside a run, `memory` limits the bytes that it takes.
+pub(crate) fn compile(stack: Stack<'_>, text: &[u8], name: &[u8], memory: Option<usize>) -> bool {
     /// The first byte of bytecode, which the interpreter would run without verification.
     const BYTECODE_MARK: u8 = 0x1b;
     if text.first() == Some(&BYTECODE_MARK) {
@@ -161,12 +162,15 @@ pub(crate) fn compile(stack: Stack<'_>, text: &[u8], name: &[u8]) -> bool {
     // Anchor the name on the stack. Otherwise the collector may free it while Lua 5.1's compiler
     // still uses it.
     stack.push_text(name.as_bytes());
+    // Only the compiler is limited, because it catches a failed allocation.
+    memory.inspect(|_| stack.runtime.memory.allow(memory));
     // SAFETY: `len` is the length of the text, the name is NUL-terminated, and errors are returned,
     // not raised.
     let status = unsafe {
         let (text, len) = (text.as_ptr().cast(), text.len());
         ffi::luaL_loadbuffer(stack.state(), text, len, name.as_ptr())
     };
+    memory.inspect(|_| stack.runtime.memory.allow(None));
     stack.replace(-2);
     status == ffi::LUA_OK
 }

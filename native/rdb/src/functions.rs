@@ -22,16 +22,22 @@ pub fn write<'a>(texts: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
 ///
 /// # Errors
 /// The input is not a sequence of libraries.
-pub fn read(mut libraries: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
-    let mut texts = Vec::new();
-    while let Some((&kind, rest)) = libraries.split_first() {
-        if kind != FUNCTION {
-            return Err(Error::Malformed("given type is not a function"));
-        }
-        libraries = rest;
-        texts.push(Input(&mut libraries).string()?);
-    }
-    Ok(texts)
+pub fn read(libraries: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
+    texts(libraries).collect()
+}
+
+/// Like [`read`], one text at a time, because compressed ones can be far longer than their input.
+/// An error is the last item.
+pub fn texts(mut libraries: &[u8]) -> impl Iterator<Item = Result<Vec<u8>, Error>> {
+    std::iter::from_fn(move || {
+        let (&kind, mut rest) = libraries.split_first()?;
+        let text = match kind {
+            FUNCTION => Input(&mut rest).string(),
+            _ => Err(Error::Malformed("given type is not a function")),
+        };
+        libraries = if text.is_ok() { rest } else { &[] };
+        Some(text)
+    })
 }
 
 /// The payload of FUNCTION DUMP. [`payload::verify`] opens it.

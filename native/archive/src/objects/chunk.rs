@@ -77,11 +77,11 @@ impl ChunkHeader {
                 self.changed_ms = self.last_ms;
             }
         }
-        let packed = compress(bytes)?;
+        let mut object = compress(bytes)?;
         (self.digest, self.len) = (digest(bytes), bytes.len() as u64);
-        self.crc = crc32c::crc32c(&packed).into();
+        self.crc = crc32c::crc32c(&object).into();
         self.complete_ms = self.complete_ms.max(self.last_ms.min(self.clock_ms));
-        let mut object = Encoder::for_format(MAGIC, format)
+        let header = Encoder::for_format(MAGIC, format)
             .numbers([self.run])
             .position(self.from)
             .position(self.to)
@@ -89,7 +89,8 @@ impl ChunkHeader {
             .numbers([self.clock_ms, self.last_ms, self.complete_ms, self.changed_ms])
             .numbers([u64::from(self.spaces) | self.writer << SPACES_BITS, self.len, self.crc])
             .finish();
-        object.extend(packed);
+        // In place, because a frame can be as large as the memory allows.
+        object.splice(..0, header);
         Ok(object)
     }
 

@@ -62,6 +62,9 @@ impl End {
     }
 }
 
+/// Waits until the caller may hold this many bytes in all.
+pub(crate) type Reserve<'r> = dyn FnMut(u64) -> Result<()> + 'r;
+
 impl Folder {
     pub(crate) fn chunk_name(&self, first: u64) -> String {
         self.name(LOG, [first])
@@ -75,6 +78,14 @@ impl Folder {
 
     pub(crate) fn chunk(&self, first: u64) -> Result<Chunk> {
         self.decode_chunk(first, &self.get(&self.chunk_name(first))?)
+    }
+
+    /// Like `chunk`, and calls `reserve` with the memory that it needs to unpack the frames.
+    pub(crate) fn chunk_within(&self, first: u64, reserve: &mut Reserve<'_>) -> Result<Chunk> {
+        let name = self.chunk_name(first);
+        let object = self.get(&name)?;
+        reserve(object.len() as u64 + ChunkHeader::decode(&name, first, &object)?.len)?;
+        Chunk::decode(name, first, &object)
     }
 
     pub(crate) fn decode_chunk(&self, first: u64, object: &[u8]) -> Result<Chunk> {
@@ -145,10 +156,13 @@ impl Folder {
 
     /// Downloads the chunk that [`Folder::find_chunk`] finds.
     pub(crate) fn chunk_holding(&self, frame: u64, run: u64) -> Result<Chunk> {
-        match self.find_chunk(frame, run)? {
-            Some(header) => self.chunk(header.from.frame),
-            None => Err(ferric_bucket::Error::NotFound(self.chunk_name(frame)).into()),
-        }
+        self.chunk(self.header_holding(frame, run)?.from.frame)
+    }
+
+    /// Like `find_chunk`, with an error if there is none.
+    pub(crate) fn header_holding(&self, frame: u64, run: u64) -> Result<ChunkHeader> {
+        let missing = || ferric_bucket::Error::NotFound(self.chunk_name(frame)).into();
+        self.find_chunk(frame, run)?.ok_or_else(missing)
     }
 
     /// The last readable chunk among `firsts`, which is in descending order.

@@ -23,7 +23,7 @@ use codec::{Decoder, Encoder};
 pub(crate) use epoch::Epoch;
 pub(crate) use link::{Link, Parent, Source, Span};
 pub use log::FlushMark;
-pub(crate) use log::{End, ListedChunk, MAX_OVERLAP};
+pub(crate) use log::{End, ListedChunk, MAX_OVERLAP, Reserve};
 pub(crate) use manifest::{FileEntry, Manifest, Part, PartId, SnapshotId, is_store_file};
 pub(crate) use owner::{Liveness, Owner, Owners, Tenure};
 pub use reports::Report;
@@ -84,8 +84,14 @@ impl Archive {
     /// has the frame, or not yet.
     ///
     /// # Errors
-    /// The bucket does not answer, or the chunk is corrupt.
-    pub fn read_frames(&self, timeline: Timeline, frame: u64) -> Result<Option<Frames>> {
+    /// The bucket does not answer, the chunk is corrupt, or `reserve` denies the bytes of memory
+    /// that reading it takes.
+    pub fn read_frames(
+        &self,
+        timeline: Timeline,
+        frame: u64,
+        reserve: &mut dyn FnMut(u64) -> std::io::Result<()>,
+    ) -> Result<Option<Frames>> {
         let mut folder = self.folder(timeline);
         let mut header = folder.find_chunk(frame, u64::MAX)?;
         if header.is_none()
@@ -98,6 +104,8 @@ impl Archive {
             header = folder.find_chunk(frame, u64::MAX)?.filter(|it| it.to.frame <= span.end);
         }
         let Some(header) = header else { return Ok(None) };
+        // The object, and its frames.
+        reserve(2 * header.len)?;
         let chunk = optional(folder.chunk(header.from.frame))?;
         Ok(chunk.map(|chunk| Frames { bytes: chunk.bytes, clock_ms: chunk.header.clock_ms }))
     }

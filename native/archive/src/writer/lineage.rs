@@ -13,6 +13,7 @@ use std::sync::Arc;
 use ferric_engine::Engine;
 use ferric_engine::history::{Lineage, LogError, LogPosition, TIMELINE_FILE, Upload, frames};
 
+use super::memory::Memory;
 use super::shared::Shared;
 use crate::objects::{ChunkHeader, End, Folder, Parent, digest};
 use crate::{Error, Result};
@@ -37,7 +38,7 @@ pub(super) fn compare(engine: &Engine, end: &End) -> Result<Comparison> {
     let Some(chunk) = end.chunk.filter(|it| !it.is_gap()) else { return Ok(Comparison::Unknown) };
     let last = LogPosition { frame: chunk.to.frame - 1, address: chunk.last_address };
     let mut bytes = Vec::new();
-    match engine.read_log(last, 1, &mut bytes) {
+    match Memory::new(engine).read_log(engine, last, 1, &mut bytes) {
         Ok(_) if frames(&bytes).all(|frame| frame.fingerprint() == chunk.last_fingerprint) => {
             Ok(Comparison::Equal)
         }
@@ -93,7 +94,7 @@ pub(super) fn record(
 /// Whether the log has exactly the frames of a chunk.
 fn has_frames(engine: &Engine, chunk: &ChunkHeader) -> Result<bool> {
     let mut bytes = Vec::new();
-    match engine.read_log(chunk.from, chunk.len as usize, &mut bytes) {
+    match Memory::new(engine).read_log(engine, chunk.from, chunk.len as usize, &mut bytes) {
         Ok(to) => Ok(to.frame == chunk.to.frame && digest(&bytes) == chunk.digest),
         Err(LogError::Io(error)) => Err(error.into()),
         Err(LogError::Compacted | LogError::Invalid(_)) => Ok(false),

@@ -8,6 +8,7 @@
 mod expiry;
 mod lineage;
 mod membership;
+mod memory;
 mod ownership;
 mod pending;
 mod requests;
@@ -55,7 +56,7 @@ pub struct Settings {
     pub spaces: u16,
     /// Minimum time between two chunks, unless one is full.
     pub interval_ms: u64,
-    /// Bytes of frames at which a chunk is full.
+    /// Bytes of frames at which a chunk is full, unless the memory budget allows fewer.
     pub chunk_bytes: usize,
     /// Time between two snapshots of a store that changes.
     pub snapshot_interval_ms: u64,

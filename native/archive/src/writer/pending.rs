@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use ferric_engine::history::{LogError, LogPosition, frames};
 
+use super::memory::{Memory, chunk_bytes};
 use super::shared::{Claim, Phase, Shared};
 use super::standby::WriterProgress;
 use super::uploader::Session;
@@ -27,24 +28,25 @@ pub(super) struct PendingChunk {
     pub flushes: Vec<FlushMark>,
     /// Why frames are left out, unless they are older than the archive.
     pub gap_reason: Option<String>,
+    /// The memory of `object`, unless that is a gap.
+    _memory: Option<Memory>,
 }
 
 impl Session {
-    /// The chunk that is due, if one is. `buffer` is left empty.
+    /// The chunk that is due, if one is.
     pub(super) fn next_chunk(
         &mut self,
         shared: &Shared,
         claim: &Claim,
-        buffer: &mut Vec<u8>,
     ) -> Result<Option<PendingChunk>> {
-        let pending = match self.end {
+        match self.end {
             None => {
                 let committed = shared.engine_of(&self.folder)?.committed();
                 if committed.frame > START.frame {
                     return self.gap(shared, claim, None);
                 }
                 self.set_end(shared, End::at(committed, 0));
-                self.next_chunk(shared, claim, buffer)
+                self.next_chunk(shared, claim)
             }
             Some(end) if end.position.frame < self.first_replayable => {
                 let reason = match end.chunk {
@@ -53,12 +55,9 @@ impl Session {
                 };
                 self.gap(shared, claim, Some(reason.into()))
             }
-            Some(end) if self.is_chunk_due(shared, &end)? => self.cut(shared, claim, &end, buffer),
+            Some(end) if self.is_chunk_due(shared, &end)? => self.cut(shared, claim, &end),
             Some(_) => Ok(None),
-        };
-        buffer.clear();
-        buffer.shrink_to(2 * shared.settings.chunk_bytes);
-        pending
+        }
     }
 
     fn is_chunk_due(&self, shared: &Shared, end: &End) -> Result<bool> {
@@ -75,23 +74,19 @@ impl Session {
         let bytes = committed.address.saturating_sub(end.position.address);
         let limit = engine.cloud().and_then(|tier| tier.local_limit()).unwrap_or(u64::MAX);
         let max_bytes = (settings.max_backlog / 2).min(limit / LOCAL_LIMIT_DIVISOR);
-        let is_full = bytes >= max_bytes.min(settings.chunk_bytes as u64);
+        let is_full = bytes >= max_bytes.min(chunk_bytes(shared, &engine) as u64);
         let interval_ms = settings.interval_ms.min(shared.max_chunk_interval_ms());
         Ok(is_full || self.cut_ms.is_none_or(|at| shared.steady_ms() >= at + interval_ms))
     }
 
     /// Makes a chunk of the next frames, or decides what to do because they are gone.
-    fn cut(
-        &mut self,
-        shared: &Shared,
-        claim: &Claim,
-        end: &End,
-        bytes: &mut Vec<u8>,
-    ) -> Result<Option<PendingChunk>> {
+    fn cut(&mut self, shared: &Shared, claim: &Claim, end: &End) -> Result<Option<PendingChunk>> {
         let clock_ms = shared.now_ms();
         let engine = shared.engine_of(&self.folder)?;
         let committed = engine.committed();
-        let read = engine.read_log(end.position, shared.settings.chunk_bytes, bytes);
+        let mut memory = Memory::new(&engine);
+        let mut bytes = Vec::new();
+        let read = memory.read_log(&engine, end.position, chunk_bytes(shared, &engine), &mut bytes);
         let is_closed = engine.is_closed();
         drop(engine);
         let to = match read {
@@ -120,7 +115,10 @@ impl Session {
             changed_ms: end.changed_ms,
             ..ChunkHeader::default()
         };
-        self.finish(shared, claim, header, bytes).map(Some)
+        let chunk = self.finish(shared, claim, header, &bytes)?;
+        drop(bytes);
+        memory.keep(chunk.object.len());
+        Ok(Some(PendingChunk { _memory: Some(memory), ..chunk }))
     }
 
     /// Makes a chunk that begins a run at the end of the log. Nothing in that run can be restored
@@ -167,7 +165,13 @@ impl Session {
             let time_ms = frame_time_ms(&frame, header.clock_ms);
             Some(FlushMark { time_ms, frame: frame.number(), kind, timeline })
         });
-        Ok(PendingChunk { header, object, flushes: flushes.collect(), gap_reason: None })
+        Ok(PendingChunk {
+            header,
+            object,
+            flushes: flushes.collect(),
+            gap_reason: None,
+            _memory: None,
+        })
     }
 
     /// When data was last changed before a run, as far as is known, or 0.
@@ -181,7 +185,9 @@ impl Session {
         }
         let (engine, now_ms, mut bytes) = (shared.engine()?, shared.now_ms(), Vec::new());
         let start = engine.saved_pin(PIN).filter(|_| shared.settings.node.is_none());
-        let read = start.map(|from| engine.read_log(from, shared.settings.chunk_bytes, &mut bytes));
+        let mut memory = Memory::new(&engine);
+        let max_bytes = chunk_bytes(shared, &engine);
+        let read = start.map(|from| memory.read_log(&engine, from, max_bytes, &mut bytes));
         drop(engine);
         if !matches!(read, Some(Ok(to)) if to.frame >= run.frame) {
             return Ok(self.folder.intact_epoch(1)?.map_or(0, |epoch| epoch.claimed_ms));

@@ -6,13 +6,12 @@ use std::sync::Arc;
 
 use ferric_engine::history::SnapshotFile;
 
+use super::memory::{COPIES, Memory};
 use super::retention::{self, RetentionPlan};
 use super::shared::{Backoff, Claim, Role, Shared, Worker};
 use crate::objects::{End, FileEntry, Manifest, Part, PartId, SnapshotId, Source, compress};
 use crate::{Error, Result};
 
-/// The size of the parts in which files are uploaded.
-const PART_BYTES: u64 = 16 << 20;
 const MAX_RETRY_DELAY_MS: u64 = 60_000;
 /// The maximum time between two checks for expired or missing objects.
 const COLLECT_INTERVAL_MS: u64 = 3_600_000;
@@ -216,12 +215,15 @@ impl Work {
         // A corrupt file is not reused, because it may be repaired.
         let fingerprint = if is_intact { fingerprint } else { 0 };
         let read = if is_intact { SnapshotFile::read } else { SnapshotFile::read_corrupt };
+        let mut memory = Memory::new(&*shared.engine()?);
+        let part_bytes = memory.part_bytes();
+        memory.reserve(shared, COPIES * part_bytes.min(len))?;
         let (mut parts, mut bytes) = (Vec::new(), Vec::new());
-        for offset in (0..len).step_by(PART_BYTES as usize) {
+        for offset in (0..len).step_by(part_bytes as usize) {
             if shared.update(|state| state.is_stopping || !state.holds(&self.claim)) {
                 return Err(Error::Superseded);
             }
-            bytes.resize(PART_BYTES.min(len - offset) as usize, 0);
+            bytes.resize(part_bytes.min(len - offset) as usize, 0);
             read(file, &mut bytes, offset)?;
             let (object, folder) = (compress(&bytes)?, &self.claim.folder);
             let id = PartId { epoch: self.claim.epoch.number, serial: self.next_serial };

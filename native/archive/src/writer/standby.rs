@@ -6,6 +6,7 @@
 
 use ferric_engine::history::LogError;
 
+use super::memory::Memory;
 use super::shared::Shared;
 use super::uploader::Session;
 use crate::error::optional;
@@ -143,7 +144,8 @@ impl Session {
 
     fn has_next_frame(&self, shared: &Shared) -> Result<bool> {
         let Some(end) = self.end else { return Ok(true) };
-        match shared.engine_of(&self.folder)?.read_log(end.position, 1, &mut Vec::new()) {
+        let engine = shared.engine_of(&self.folder)?;
+        match Memory::new(&engine).read_log(&engine, end.position, 1, &mut Vec::new()) {
             Err(LogError::Io(error)) => Err(error.into()),
             read => Ok(read.is_ok()),
         }

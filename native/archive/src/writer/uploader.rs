@@ -54,8 +54,6 @@ pub struct Uploader {
     /// When another node last took over from this one.
     displaced_at_ms: Option<u64>,
     was_refusing: bool,
-    /// Reused for the frames of each chunk.
-    buffer: Vec<u8>,
 }
 
 impl Uploader {
@@ -66,7 +64,6 @@ impl Uploader {
             retries: Backoff::new(Worker::Uploader, "uploading the log", MAX_RETRY_DELAY_MS),
             displaced_at_ms: None,
             was_refusing: false,
-            buffer: Vec::new(),
         }
     }
 
@@ -135,9 +132,7 @@ impl Uploader {
             return session.take_over(&shared).map(|()| true);
         }
         match session.claim.clone() {
-            Some(claim) if shared.state.lock().holds(&claim) => {
-                session.upload(&shared, &claim, &mut self.buffer)
-            }
+            Some(claim) if shared.state.lock().holds(&claim) => session.upload(&shared, &claim),
             Some(_) => Err(Error::Superseded),
             None => session.stand_by(&shared, self.displaced_at_ms),
         }
@@ -350,7 +345,7 @@ impl Session {
         self.may_skip = shared.settings.node.is_none();
     }
 
-    fn upload(&mut self, shared: &Shared, claim: &Claim, buffer: &mut Vec<u8>) -> Result<bool> {
+    fn upload(&mut self, shared: &Shared, claim: &Claim) -> Result<bool> {
         if self.unchecked_since_ms.is_some() {
             return Ok(false);
         }
@@ -368,7 +363,7 @@ impl Session {
                 .map(|()| true);
         }
         if self.pending.is_none() {
-            self.pending = self.next_chunk(shared, claim, buffer)?;
+            self.pending = self.next_chunk(shared, claim)?;
             if shared.state.lock().assignments != self.assignment {
                 // The frames may be those of a store that has replaced the compared one.
                 return Ok(true);

@@ -11,8 +11,9 @@ use std::time::Duration;
 use ferric_engine::history::LogError;
 use ferric_runtime::RateLimit;
 
+use super::memory::{COPIES, Memory};
 use super::shared::{Backoff, Claim, Shared, Worker};
-use crate::objects::{Chunk, ChunkHeader, End, Folder, Part, Report, SnapshotId};
+use crate::objects::{Chunk, ChunkHeader, End, Folder, Part, Report, Reserve, SnapshotId};
 use crate::{Error, Result};
 
 const MAX_RETRY_DELAY_MS: u64 = 10_000;
@@ -26,6 +27,8 @@ const MAX_PAUSE_MS: u64 = 86_400_000;
 const BURST: Duration = Duration::from_millis(200);
 /// The maximum length of a chunk that replaces lost ones, in multiples of a full chunk.
 const MAX_REPLACEMENT_CHUNKS: usize = 4;
+/// The number of chunks whose sizes are listed at a time.
+const LIST_PAGE_SIZE: usize = 1000;
 
 /// Frames of one timeline that remain to be read.
 struct FrameRange {
@@ -35,6 +38,8 @@ struct FrameRange {
     /// The chunk that ends at `frame`.
     previous: Option<ChunkHeader>,
     is_repaired: bool,
+    /// The first frame and the size of the next chunks.
+    listed: VecDeque<(u64, u64)>,
 }
 
 struct Pass {
@@ -107,11 +112,16 @@ impl Work {
     /// Returns the number of bytes read, or `None` if nothing is due.
     fn advance(&mut self, shared: &Shared) -> Result<Option<u64>> {
         let Some(pass) = &mut self.pass else { return self.begin(shared) };
+        let mut memory = Memory::new(&*shared.engine()?);
         let read = match (pass.parts.last().copied(), pass.log.front_mut()) {
-            (Some(part), _) => pass.folder.verify_part(&part).inspect(|_| _ = pass.parts.pop()),
-            (None, Some(range)) => range.read_chunk(),
+            (Some(part), _) => {
+                memory.reserve(shared, part.len)?;
+                pass.folder.verify_part(&part).inspect(|_| _ = pass.parts.pop())
+            }
+            (None, Some(range)) => range.read_chunk(&mut |bytes| memory.reserve(shared, bytes)),
             (None, None) => return self.finish(shared).map(|()| Some(0)),
         };
+        drop(memory);
         pass.log.retain(|range| range.frame < range.end);
         match read {
             Err(error) if error.is_loss() => self.repair(shared, &error).map(|()| Some(0)),
@@ -247,16 +257,41 @@ impl Pass {
 
 impl FrameRange {
     fn new(folder: Folder, frame: u64, end: u64) -> FrameRange {
-        FrameRange { folder, frame, end, previous: None, is_repaired: false }
+        FrameRange {
+            folder,
+            frame,
+            end,
+            previous: None,
+            is_repaired: false,
+            listed: VecDeque::new(),
+        }
+    }
+
+    /// The size of the object that is named for the next frame, or 0 if there is none.
+    fn object_bytes(&mut self) -> Result<u64> {
+        self.listed.drain(..self.listed.partition_point(|(first, _)| *first < self.frame));
+        if self.listed.is_empty() {
+            self.listed = self.folder.chunks_after(self.frame - 1, LIST_PAGE_SIZE)?.into();
+        }
+        Ok(self
+            .listed
+            .front()
+            .filter(|(first, _)| *first == self.frame)
+            .map_or(0, |(_, size)| *size))
     }
 
     /// Reads the next chunk, and returns the length of its frames.
-    fn read_chunk(&mut self) -> Result<u64> {
-        let Chunk { header, .. } = match self.folder.chunk(self.frame) {
+    fn read_chunk(&mut self, reserve: &mut Reserve<'_>) -> Result<u64> {
+        reserve(COPIES * self.object_bytes()?)?;
+        let Chunk { header, .. } = match self.folder.chunk_within(self.frame, reserve) {
             Ok(chunk) if !chunk.header.is_gap() => chunk,
             Err(error @ Error::Damaged { .. }) => return Err(error),
             Err(error) if !error.is_loss() => return Err(error),
-            _ => self.folder.chunk_holding(self.frame, self.frame)?,
+            _ => {
+                let header = self.folder.header_holding(self.frame, self.frame)?;
+                reserve(COPIES * header.len)?;
+                self.folder.chunk(header.from.frame)?
+            }
         };
         (self.frame, self.previous, self.is_repaired) = (header.to.frame, Some(header), false);
         Ok(header.len)
@@ -275,9 +310,10 @@ impl FrameRange {
             return Ok(false);
         };
         let (engine, mut bytes) = (shared.engine_of(&self.folder)?, Vec::new());
+        let mut memory = Memory::new(&engine);
         let mut to = start.position;
         while to.frame < next {
-            match engine.read_log(to, 1, &mut bytes) {
+            match memory.read_log(&engine, to, 1, &mut bytes) {
                 Ok(after) if after.frame > to.frame => to = after,
                 Err(LogError::Io(error)) => return Err(error.into()),
                 _ => return Ok(false),

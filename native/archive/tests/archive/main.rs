@@ -5,6 +5,7 @@ mod clocks;
 mod clusters;
 mod copies;
 mod formats;
+mod memory;
 mod owners;
 mod released;
 mod repair;

@@ -76,6 +76,7 @@ pub struct World {
     /// The states of the servers that were stopped.
     retired: Vec<BTreeMap<u64, State>>,
     pub compacts: bool,
+    pub max_memory: u64,
     /// A follower that gets no frames.
     pub cut_off: Option<usize>,
     pub observer: Option<Arc<dyn Observer>>,
@@ -184,6 +185,7 @@ impl World {
             sealed: None,
             retired: Vec::new(),
             compacts: false,
+            max_memory: u64::MAX,
             cut_off: None,
             observer: None,
         }
@@ -379,6 +381,7 @@ impl World {
     fn open(&self, io: &SimIo, archiver: &Archiver) -> Arc<Engine> {
         let mut options = options(io, &self.clock);
         options.maintenance = self.compacts;
+        options.max_memory = self.max_memory;
         options.observer = self.observer.clone().unwrap_or(options.observer);
         if let Some(sealed) = &self.sealed {
             options.replication = Some(Arc::clone(sealed) as _);

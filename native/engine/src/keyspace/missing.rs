@@ -99,6 +99,11 @@ impl Missing {
         (!has_others && self.journal.is_none()).then_some(records)
     }
 
+    /// An upper bound on the length of the records and values.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.lists().bytes + self.lists().value_bytes
+    }
+
     /// How many names are missing.
     pub(crate) fn names(&self) -> usize {
         self.lists().names.len()
@@ -148,8 +153,7 @@ impl Missing {
     /// Whether `len` more bytes fit. The first record always fits, however large, or its command
     /// could never run.
     fn fits(&self, len: u64) -> bool {
-        let bytes = self.lists().bytes + self.lists().value_bytes;
-        let has_space = !self.is_full_of_values() && bytes + len <= MAX_MISSING_BYTES;
+        let has_space = !self.is_full_of_values() && self.bytes() + len <= MAX_MISSING_BYTES;
         self.max_len.is_none_or(|max| len <= max.into()) && (has_space || !self.has_values())
     }
 

@@ -116,8 +116,3 @@ pub(super) fn grant_reply<const COPIES: usize>(len: usize, value_len: usize) -> 
 pub(super) fn grant_result(len: usize, _value_len: usize) -> bool {
     account::grant(Purpose::Copies, len as u64)
 }
-
-/// The meter of an interpreter.
-pub(super) fn grant_script(bytes: usize) -> bool {
-    account::grant(Purpose::Scripts, bytes as u64)
-}

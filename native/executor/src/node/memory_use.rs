@@ -27,8 +27,10 @@ pub struct MemoryUse {
     pub dataset: u64,
     /// Buffers of all clients.
     pub clients: u64,
-    /// Cached scripts and their interpreters.
+    /// Cached scripts, function libraries and their interpreters.
     pub scripts: u64,
+    /// The archive, the cloud tier, replicas and exports.
+    pub background: u64,
     pub process: Memory,
     /// The runtime's own memory, and the buffers that wait to be reused.
     pub runtime: u64,
@@ -47,8 +49,7 @@ impl MemoryUse {
             .iter()
             .map(|client| (client.memory() + client.body_bytes.load(Relaxed)) as u64)
             .sum();
-        let (_, sources, interpreters) = server.node.scripts.statistics();
-        let scripts = (sources + interpreters) as u64;
+        let scripts = server.node.scripts.memory_bytes() as u64;
         let process = Os::memory();
         let runtime = RUNTIME.get().copied().unwrap_or(0);
         // Mapped files are not anonymous memory.
@@ -56,10 +57,25 @@ impl MemoryUse {
         let account = server.engine().account();
         let work = account.work_bytes().saturating_sub(account.bytes(Purpose::Reserved));
         let pooled = ferric_resp::pool::bytes() as u64;
-        let charged = clients + scripts + pooled + work + account.bytes(Purpose::Decoding);
+        let background = account.bytes(Purpose::Transfers)
+            + account.bytes(Purpose::Exports)
+            + super::buffers::kept_for_readers(server);
+        let charged =
+            clients + scripts + background + pooled + work + account.bytes(Purpose::Decoding);
         let lost = process.anonymous.saturating_sub(runtime + store + charged);
         let dataset = used.saturating_sub(index);
-        MemoryUse { used, peak, dataset, clients, scripts, process, runtime, pooled, lost }
+        MemoryUse {
+            used,
+            peak,
+            dataset,
+            clients,
+            scripts,
+            background,
+            process,
+            runtime,
+            pooled,
+            lost,
+        }
     }
 
     /// Resident memory that is accounted for.

@@ -444,7 +444,7 @@ fn debug_populate_adds_what_is_missing() {
 #[test]
 fn memory_stats_have_all_fields_of_redis() {
     let reply = Fixture::new().run("MEMORY STATS");
-    assert!(reply.starts_with("*88\r\n$14\r\npeak.allocated\r\n:"), "{reply}");
+    assert!(reply.starts_with("*90\r\n$14\r\npeak.allocated\r\n:"), "{reply}");
     for name in ["functions.caches", "allocator.active", "fragmentation.bytes", "unexplained.bytes"]
     {
         assert!(reply.contains(name), "{name} is missing: {reply}");

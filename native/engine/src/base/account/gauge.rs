@@ -66,6 +66,11 @@ impl Gauge {
         }
     }
 
+    /// The free bytes, after a trim if `more` would leave few.
+    pub(super) fn free_before(&self, more: u64) -> u64 {
+        self.measure(more, 0)
+    }
+
     /// Measures without a change, because other processes may have taken memory.
     pub(super) fn refresh(&self) {
         self.measure(0, self.trim_step);

@@ -1,8 +1,10 @@
-//! The account of the memory that grows with requests, and is neither index nor cache.
+//! The account of the memory that is neither index nor cache.
 //!
 //! An owner of such memory has a [`Charge`]. In each round of the budget, the caches shrink by the
-//! sum of all charges. A long command asks before it allocates: see [`Work`].
+//! sum of all charges. A long command asks before it allocates: see [`Work`]. So does background
+//! work: see [`Charge::reserve`].
 
+mod background;
 mod gauge;
 mod pressure;
 #[cfg(test)]
@@ -15,6 +17,7 @@ use std::sync::{Arc, OnceLock};
 
 use ferric_io::platform::trim_memory;
 
+pub use background::NoMemory;
 pub use gauge::FreeMemory;
 use gauge::Gauge;
 pub(crate) use pressure::Pressure;
@@ -48,11 +51,16 @@ pub enum Purpose {
     Decoding,
     /// The buffers of additional threads that seal or compact segments.
     Compaction,
+    /// What background work reads or sends, such as parts of the archive and the cloud tier.
+    Transfers,
+    /// The copies of the store that exports read.
+    Exports,
     /// The input, queued commands and unsent replies of connections.
     Clients,
     /// Search indexes, queries and cursors.
     Search,
-    /// Scripts, interpreters and buffers that are kept for reuse, and undelivered messages.
+    /// Scripts, libraries, interpreters and buffers that are kept for reuse, the buffers of
+    /// replicas, and undelivered messages.
     Idle,
 }
 
@@ -77,6 +85,7 @@ pub struct Account {
     settled: AtomicU64,
     start_round: OnceLock<Box<dyn Fn() + Send + Sync>>,
     gauge: OnceLock<Gauge>,
+    queue: background::Queue,
     waits: AtomicU64,
     refusals: AtomicU64,
 }
@@ -92,6 +101,7 @@ impl Account {
             settled: 0.into(),
             start_round: OnceLock::new(),
             gauge: OnceLock::new(),
+            queue: background::Queue::default(),
             waits: 0.into(),
             refusals: 0.into(),
         })
@@ -100,6 +110,11 @@ impl Account {
     /// The sum of the charges for a purpose.
     pub fn bytes(&self, purpose: Purpose) -> u64 {
         self.charged[purpose as usize].load(Relaxed)
+    }
+
+    /// The budget of the last round, which gives way to the rest of the container.
+    pub fn budget(&self) -> u64 {
+        self.budget.load(Relaxed)
     }
 
     /// Sets the sum for a purpose whose one owner counts for itself, and has no [`Charge`].
@@ -190,7 +205,7 @@ impl Account {
     pub(crate) fn settle(&self) -> u64 {
         self.settled.store(self.total(), Relaxed);
         // The budget's overhead covers small amounts, which would only make the caches oscillate.
-        let others = self.transient() + self.bytes(Purpose::Idle);
+        let others = self.transient() + self.bytes(Purpose::Idle) + self.bytes(Purpose::Exports);
         others.saturating_sub(SMALL_WORK_BYTES) + self.bytes(Purpose::Search)
     }
 
@@ -231,9 +246,10 @@ impl Account {
         self.charged.iter().map(|bytes| bytes.load(Relaxed)).sum()
     }
 
-    /// The charges that end with their requests.
+    /// The charges that end with their requests or transfers.
     fn transient(&self) -> u64 {
-        self.work_bytes() + self.bytes(Purpose::Fetched) + self.bytes(Purpose::Clients)
+        let others = [Purpose::Fetched, Purpose::Clients, Purpose::Transfers];
+        self.work_bytes() + others.into_iter().map(|purpose| self.bytes(purpose)).sum::<u64>()
     }
 
     /// The part of them that has been allocated.
@@ -258,7 +274,7 @@ impl Account {
 
     /// The charges that lower the limit, instead of counting toward it.
     fn lasting(&self) -> u64 {
-        self.bytes(Purpose::Search) + self.bytes(Purpose::Idle)
+        self.bytes(Purpose::Search) + self.bytes(Purpose::Idle) + self.bytes(Purpose::Exports)
     }
 
     fn replace(&self, purpose: Purpose, old: u64, new: u64) {

@@ -172,3 +172,47 @@ fn the_heap_is_trimmed_only_while_the_process_grows_near_its_limit() {
     });
     assert_eq!(trims, [0, 0, 1, 0, 1]);
 }
+
+/// An account whose process has the returned number of bytes free.
+fn measured(free_mebibytes: u64) -> (Arc<Account>, Arc<AtomicU64>) {
+    let account = Account::new(BUDGET, None);
+    let free = Arc::new(AtomicU64::new(free_mebibytes * MIB));
+    let read = Arc::clone(&free);
+    account.measure_with(Arc::new(move || read.load(Relaxed)));
+    (account, free)
+}
+
+#[test]
+fn background_work_waits_in_turn_while_the_caches_give_way_to_the_first() {
+    sim::run(1, || {
+        let (account, free) = measured(30);
+        let granted = Arc::new(AtomicU64::new(0));
+        let waiters = [40, 5].map(|mebibytes| {
+            let (account, granted) = (Arc::clone(&account), Arc::clone(&granted));
+            let waiter = ferric_runtime::thread::spawn(move || {
+                let mut charge = Charge::new(Purpose::Transfers);
+                charge.reserve(&account, mebibytes * MIB, &|| false).expect("granted");
+                granted.fetch_add(1, Relaxed)
+            });
+            ferric_runtime::thread::sleep(std::time::Duration::from_secs(2));
+            waiter
+        });
+        assert_eq!((granted.load(Relaxed), account.settle()), (0, 40 * MIB - SMALL_WORK_BYTES));
+        free.store(60 * MIB, Relaxed);
+        assert_eq!(waiters.map(|waiter| waiter.join().expect("joined")), [0, 1]);
+        assert_eq!(account.total(), 0);
+    });
+}
+
+#[test]
+fn background_work_gets_half_of_the_reserve_at_last_and_is_denied_more() {
+    sim::run(1, || {
+        let (account, _free) = measured(25);
+        let mut charge = Charge::new(Purpose::Transfers);
+        assert!(charge.reserve(&account, 15 * MIB, &|| true).is_err());
+        assert!(charge.reserve(&account, 16 * MIB, &|| false).is_err());
+        assert_eq!(account.total(), 0);
+        assert_eq!(charge.reserve(&account, 15 * MIB, &|| false), Ok(()));
+        assert_eq!(account.total(), 15 * MIB);
+    });
+}

@@ -15,6 +15,8 @@ use ferric_runtime::sync::Mutex;
 use ferric_runtime::{thread, time};
 
 use super::Cloud;
+use super::object::download_memory;
+use crate::base::account::{Charge, Purpose};
 use crate::keyspace::fetch::Job;
 use crate::log::remote_file::{RemoteFile, unavailable};
 use crate::store::core::Core;
@@ -117,6 +119,10 @@ impl Cloud {
         if turn.as_ref().is_some_and(Option::is_none) {
             return Err(unavailable("another large value is being downloaded"));
         }
+        let mut memory = Charge::new(Purpose::Transfers);
+        let needed = job.len() + download_memory(job.len());
+        let is_over = || core.is_closed() || time::now() >= deadline;
+        memory.reserve(core.residency.account(), needed, &is_over).map_err(unavailable)?;
         let mut bytes = vec![0; job.len() as usize];
         self.read_cached(core, remote, &mut bytes, (job.start, since))?;
         Ok(bytes)

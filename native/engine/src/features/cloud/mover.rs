@@ -14,9 +14,10 @@ use ferric_runtime::{Backoff, time};
 use super::Cloud;
 use super::client::Session;
 use super::leases::Lease;
-use super::object::lease_of;
+use super::object::{download_memory, lease_of};
 use super::placement::{Candidate, Placement};
 use super::tier::Failure;
+use crate::base::account::{Charge, Purpose};
 use crate::format::names::NEW_STUB;
 use crate::format::record::frame::BLOCK;
 use crate::format::stub::{Contents, create_afresh};
@@ -188,11 +189,19 @@ impl Mover<'_> {
         is_pending || segment.state.summary.is_some_and(|it| awaits_compaction(&it, share))
     }
 
+    /// Takes the memory for whole segments from the budget.
+    fn reserve(&self, bytes: u64) -> Result<Charge, Failure> {
+        let mut charge = Charge::new(Purpose::Transfers);
+        charge.reserve(self.core.residency.account(), bytes, &|| self.core.is_closed())?;
+        Ok(charge)
+    }
+
     /// Uploads segments concurrently and makes them remote. Fails only if all of them do: the
     /// others are chosen again.
     fn offload_all(&self, owner: u64, segments: Vec<Candidate>) -> Result<(), Failure> {
         let (core, cloud) = (self.core, self.cloud);
         cloud.is_transferring.store(true, Ordering::Relaxed);
+        let _memory = self.reserve(segments.iter().map(|segment| segment.bytes).sum())?;
         // Counting the objects needs space on a file system that copies on write.
         self.disk.provide(4 * BLOCK);
         let upload = |segment: Candidate| {
@@ -258,6 +267,7 @@ impl Mover<'_> {
     }
 
     fn bring_back(&self, segment: &Candidate, remote: &RemoteFile) -> Result<(), Failure> {
+        let _memory = self.reserve(download_memory(remote.object_len()))?;
         let (bytes, contents) = self.download(remote)?;
         let write = |file: &dyn File| {
             write_in_chunks(file, &bytes, 0)?;
@@ -270,6 +280,7 @@ impl Mover<'_> {
     }
 
     fn rebuild_stub(&self, segment: &Candidate, remote: &RemoteFile) -> Result<(), Failure> {
+        let _memory = self.reserve(download_memory(remote.object_len()))?;
         let (_, contents) = self.download(remote)?;
         lease_of(remote).map_or(Ok(()), |lease| self.write_stub(segment, lease, &contents))
     }

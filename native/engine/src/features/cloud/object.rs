@@ -107,3 +107,8 @@ impl LeasedObject {
         outcome
     }
 }
+
+/// The memory that downloading `len` bytes takes. A long range is joined from several requests.
+pub(super) fn download_memory(len: u64) -> u64 {
+    if len > MAX_RANGE { len + MAX_RANGE } else { len }
+}

@@ -19,6 +19,7 @@ use super::former_prefixes::FormerPrefixes;
 use super::leases::{Lease, Leases};
 use super::owner::Owner;
 use super::stats::Counters;
+use crate::base::account::NoMemory;
 use crate::base::log_once::LogOnce;
 use crate::format::names::{MANIFEST_FILE, MERGED_PREFIX, NEW_STUB};
 use crate::format::origin::TAKE_OVER_COMMAND;
@@ -73,6 +74,8 @@ pub(super) enum Failure {
     Bucket(#[from] BucketError),
     #[error(transparent)]
     Io(#[from] IoError),
+    #[error(transparent)]
+    Memory(#[from] NoMemory),
     #[error(
         "the bucket lacks {0}, where this store's remote segments are; check FERRICSTORE_CLOUD_TIER"
     )]

@@ -44,10 +44,10 @@ pub enum Effect<'a> {
 }
 
 impl Reader<'_> {
-    /// The next record; `None` at the end. It takes as much memory as the record's value.
+    /// The next record; `None` at the end. It takes the memory for a long value from the budget.
     ///
     /// # Errors
-    /// See [`FeedError`]. The reader is of no further use.
+    /// See [`FeedError`]. The reader is of no further use, except after [`FeedError::WouldBlock`].
     pub fn read_logged(&mut self) -> Result<Option<Logged<'_>>, FeedError> {
         if self.position.is_at_frame_end() {
             return Ok(self.enter_next_frame()?.then_some(Logged::Nothing));
@@ -96,7 +96,8 @@ impl Reader<'_> {
         }
         let expected = (key == REBASED.key).then(|| <[u8; 8]>::try_from(value).ok());
         self.position.offset += header.total_len();
-        let header = self.read_record()?;
+        let marked = self.read_record();
+        let header = marked.inspect_err(|_| self.position.offset -= header.total_len())?;
         let image = &self.record[header.key_len as usize..];
         let digest = || self.source.core.base_digest(header.tag, header.expiry_ms, image);
         Ok((header, expected.is_some_and(|expected| expected != Some(digest()))))

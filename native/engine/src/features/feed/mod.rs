@@ -20,6 +20,7 @@ pub use source::Archived;
 pub use stored::Stored;
 
 use crate::Lsn;
+use crate::base::account::{Charge, Purpose};
 use crate::base::crc;
 use crate::engine::Engine;
 use crate::format::meta::Meta;
@@ -60,7 +61,7 @@ pub enum Event<'a> {
 /// Why the log cannot be read at a position.
 #[derive(Debug, thiserror::Error)]
 pub enum FeedError {
-    /// The reader was not allowed to block.
+    /// The reader was not allowed to block, or has waited in vain for the memory of a long value.
     #[error("reading the log would block")]
     WouldBlock,
     /// Compaction has removed [`Position::next_frame`].
@@ -84,6 +85,7 @@ pub struct Reader<'a> {
     work: u64,
     /// The key of the current record, and its value if that is short.
     record: Vec<u8>,
+    memory: Charge,
     /// The events of the table at the position, once they are known.
     arrangement: Option<(Vec<Event<'static>>, SpaceTable)>,
     kept: Kept,
@@ -114,8 +116,9 @@ impl Engine {
     ) -> Result<Reader<'a>, FeedError> {
         let source = Source::new(self.core(), archived, may_block);
         let (record, arrangement) = (Vec::new(), None);
+        let memory = Charge::new(Purpose::Transfers);
         let mut reader =
-            Reader { source, position, work: 0, record, arrangement, kept: Kept::Short };
+            Reader { source, position, work: 0, record, memory, arrangement, kept: Kept::Short };
         reader.verify_position()?;
         Ok(reader)
     }
@@ -317,6 +320,12 @@ impl Reader<'_> {
             Kept::Short => value_len <= MAX_VALUE,
         };
         let kept = key_len + if is_kept { value_len } else { 0 };
+        if matches!(self.kept, Kept::Values) && kept > MAX_VALUE {
+            let core = source.core;
+            let reserved =
+                self.memory.reserve(core.residency.account(), kept as u64, &|| core.is_closed());
+            reserved.map_err(|_| FeedError::WouldBlock)?;
+        }
         let mut sum = checksum(address, &head);
         self.record.clear();
         for at in (0..key_len + value_len).step_by(MAX_VALUE) {

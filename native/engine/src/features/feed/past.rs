@@ -4,11 +4,12 @@
 //! and pages are collected. Either happens only after a later record of the key, so a reader that
 //! fails can try again there.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use super::source::Source;
 use crate::Lsn;
+use crate::base::account::{Charge, Purpose};
 use crate::engine::Engine;
 use crate::format::address::{Region, region};
 use crate::format::meta::Meta;
@@ -27,6 +28,8 @@ pub struct Past<'a> {
     core: &'a Arc<Core>,
     source: Source<'a>,
     has_met_outage: Cell<bool>,
+    /// For the longest value so far.
+    memory: RefCell<Charge>,
 }
 
 /// Reads pages for a [`Past`].
@@ -67,7 +70,8 @@ impl Engine {
     /// A reader of values at the records that are committed by now.
     pub fn past(&self) -> Past<'_> {
         let source = Source::new(self.core(), None, true);
-        Past { core: self.core(), source, has_met_outage: Cell::new(false) }
+        let memory = RefCell::new(Charge::new(Purpose::Transfers));
+        Past { core: self.core(), source, has_met_outage: Cell::new(false), memory }
     }
 
     /// Keeps compaction away from this store's log from `address` on, also on a follower, until
@@ -106,7 +110,8 @@ impl Past<'_> {
         Pages { pages: CopiedPages::new(self.core), past: self }
     }
 
-    /// Whether a read since the last call has failed only because the cloud tier is unavailable.
+    /// Whether a read since the last call has failed only because the cloud tier is unavailable,
+    /// or for lack of memory.
     pub fn take_outage(&self) -> bool {
         self.has_met_outage.take()
     }
@@ -115,6 +120,14 @@ impl Past<'_> {
         if matches!(error, PageError::Unavailable) {
             self.has_met_outage.set(true);
         }
+    }
+
+    /// Takes the memory for a record or an image of this length, and for its object.
+    fn reserve(&self, len: u64) -> Option<()> {
+        let account = self.core.residency.account();
+        let reserved =
+            self.memory.borrow_mut().reserve(account, 2 * len, &|| self.core.is_closed());
+        reserved.inspect_err(|_| self.has_met_outage.set(true)).ok()
     }
 
     fn find(&self, key: &[u8], mut address: Lsn) -> Option<Found> {
@@ -145,6 +158,7 @@ impl Past<'_> {
         let read = |address: &Lsn| {
             self.read(*address).filter(|it| it.header.sequence <= found.newest.sequence)
         };
+        self.reserve(found.image_len as u64)?;
         let mut assembly = Assembly::default();
         for (at, address) in parts.iter().enumerate() {
             let record = read(address)?;
@@ -168,6 +182,7 @@ impl Past<'_> {
             Region::Log => {
                 self.source.read(address, HEADER as u64, false, &mut bytes).ok()?;
                 let len = Header::decode(bytes.first_chunk()?)?.total_len();
+                self.reserve(len)?;
                 self.source.read(address, len, false, &mut bytes).ok()?;
             }
             Region::Merged => {

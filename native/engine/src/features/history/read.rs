@@ -55,16 +55,35 @@ impl Engine {
         max_bytes: usize,
         out: &mut Vec<u8>,
     ) -> Result<LogPosition, LogError> {
+        self.read_log_within(from, max_bytes, out, &mut |_| true)
+    }
+
+    /// Like [`Engine::read_log`], but ends before a frame unless `may_grow` allows the length that
+    /// `out` would have with it.
+    ///
+    /// # Errors
+    /// The first frame cannot be read.
+    pub fn read_log_within(
+        &self,
+        from: LogPosition,
+        max_bytes: usize,
+        out: &mut Vec<u8>,
+        may_grow: &mut dyn FnMut(u64) -> bool,
+    ) -> Result<LogPosition, LogError> {
         let (committed, limit) = (self.committed(), out.len().saturating_add(max_bytes));
         let (mut at, mut segment_end) = (from, 0);
         while at.frame < committed.frame && out.len() < limit {
             let len = out.len();
             let read = self.header_at(at, committed, &mut segment_end).and_then(|frame| {
+                if !may_grow(len as u64 + frame.len) {
+                    return Ok(None);
+                }
                 self.read_frame_part(&FrameInfo::of(&frame), 0..frame.len as usize, out)?;
-                Ok(frame.end())
+                Ok(Some(frame.end()))
             });
             match read {
-                Ok(address) => at = LogPosition { frame: at.frame + 1, address },
+                Ok(Some(address)) => at = LogPosition { frame: at.frame + 1, address },
+                Ok(None) => break,
                 Err(error) => {
                     out.truncate(len);
                     return if at == from { Err(error) } else { Ok(at) };

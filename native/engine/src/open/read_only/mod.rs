@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use ferric_io::OpenMode;
 
+use crate::base::account::{Account, Charge, Purpose};
 use crate::format::names::MANIFEST_FILE;
 use crate::store::access::{Access, Entry, LogOrderEntry};
 use crate::store::pages::CopiedPages;
@@ -24,10 +25,14 @@ const BATCH_KEYS: usize = 256;
 /// Minimum number of keys per pass over the index. There are at most [`MAX_PASSES`] passes.
 const MIN_PASS_KEYS: u64 = 1 << 19;
 const MAX_PASSES: u64 = 16;
+/// A value is in the cache, and the visitor gets a copy.
+const COPIES_OF_A_VALUE: u64 = 2;
 
 /// A store that is open for reading.
 pub struct ReadOnlyStore {
     engine: Arc<Engine>,
+    /// See [`ReadOnlyStore::charge_values_to`].
+    account: Option<Arc<Account>>,
 }
 
 /// A value that cannot be read.
@@ -35,7 +40,7 @@ pub struct ReadOnlyStore {
 pub struct ScanError {
     /// The key, if known.
     pub key: Option<Vec<u8>>,
-    /// The read error.
+    /// The read error. [`ReadError::Cold`] if there is no memory for the value.
     pub cause: ReadError,
 }
 
@@ -61,7 +66,7 @@ impl ReadOnlyStore {
         options.io = Arc::new(io::ReadOnlyIo(options.io, io::Locking::Hold));
         (options.is_read_only, options.writes_zeros) = (true, false);
         let budget = options.max_memory;
-        let store = ReadOnlyStore { engine: Engine::open(options)? };
+        let store = ReadOnlyStore { engine: Engine::open(options)?, account: None };
         store.engine.set_max_memory(budget.saturating_add(store.engine.stats().index_bytes));
         Ok(store)
     }
@@ -70,6 +75,11 @@ impl ReadOnlyStore {
     /// reads may fail once one has.
     pub fn without_lock(io: Arc<dyn ferric_io::Io>) -> Arc<dyn ferric_io::Io> {
         Arc::new(io::ReadOnlyIo(io, io::Locking::Probe))
+    }
+
+    /// Takes the memory for the value that is being visited from another store's budget.
+    pub fn charge_values_to(&mut self, account: Arc<Account>) {
+        self.account = Some(account);
     }
 
     /// The engine, for reading single keys. It refuses writes.
@@ -102,7 +112,8 @@ impl ReadOnlyStore {
             let mut entries = &entries[..];
             while !entries.is_empty() {
                 for name in self.fetch_batch(space, now_ms, &mut entries).map_err(unnamed)? {
-                    let value = match self.read(space, now_ms, &name) {
+                    let mut memory = Charge::new(Purpose::Transfers);
+                    let value = match self.read(space, now_ms, &name, &mut memory) {
                         Ok(Some(value)) => value,
                         Ok(None) => continue,
                         Err(cause) => return Err(ScanError { key: Some(name), cause }),
@@ -153,10 +164,27 @@ impl ReadOnlyStore {
         Ok(names)
     }
 
-    fn read(&self, space: u16, now_ms: u64, name: &[u8]) -> Result<Option<OwnedValue>, ReadError> {
+    fn read(
+        &self,
+        space: u16,
+        now_ms: u64,
+        name: &[u8],
+        memory: &mut Charge,
+    ) -> Result<Option<OwnedValue>, ReadError> {
         let mut access = self.enter(now_ms);
         let key = access.key(space, self.engine.core().shard_of(name), name);
-        access.retry_cold(|access| Ok(access.acquire(&key)?.peek(&key)?.map(OwnedValue::of)))
+        access.retry_cold(|access| {
+            let read =
+                |access: &mut Access<'_>| Ok(access.acquire(&key)?.peek(&key)?.map(OwnedValue::of));
+            let value = read(access);
+            if let (Err(ReadError::Cold), Some(account)) = (&value, &self.account) {
+                let bytes = COPIES_OF_A_VALUE * access.missing_bytes();
+                if access.unpinned(|| memory.reserve(account, bytes, &|| false)).is_err() {
+                    return Ok(Err(ReadError::Cold));
+                }
+            }
+            value.map(Ok)
+        })?
     }
 }
 

@@ -200,6 +200,11 @@ impl Access<'_> {
         }
     }
 
+    /// An upper bound on the length of the values that are noted as missing.
+    pub(crate) fn missing_bytes(&self) -> u64 {
+        self.missing.bytes()
+    }
+
     /// Whether anything is noted as missing.
     pub fn has_missing(&self) -> bool {
         !self.missing.is_empty()

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use crate::node::context::{Context, Fault, Outcome};
 use crate::state::scripts::libraries::{Libraries, LibraryChange};
+use crate::state::scripts::limits::MAX_LIBRARY_BYTES;
 use crate::state::scripts::stored;
 
 /// The libraries as the running command sees them.
@@ -31,6 +32,15 @@ pub fn may_be_repeated(ctx: &Context<'_, '_>) -> bool {
     ctx.caller.session.is_per_group() && ctx.caller.server.groups().is_sharded()
 }
 
+/// The size up to which the command may make the libraries grow. A replayed one has succeeded on
+/// its source, whose client could do nothing about a refusal.
+pub fn max_bytes(ctx: &Context<'_, '_>) -> usize {
+    match ctx.caller.session.is_replaying() {
+        true => MAX_LIBRARY_BYTES,
+        false => ctx.caller.server.node.scripts.shares().libraries(),
+    }
+}
+
 /// Changes the libraries in the store and for all clients, or only for the open transaction.
 ///
 /// # Errors
@@ -41,10 +51,11 @@ pub fn change(ctx: &mut Context<'_, '_>, change: LibraryChange<'_>) -> Outcome {
         return Ok(());
     }
     let place = (ctx.caller.server.engine().reserved_space(), ctx.caller.server.shards());
-    stored::write(ctx.access, place, &before, &change)?;
+    let max_bytes = max_bytes(ctx);
+    stored::write(ctx.access, place, &before, &change, max_bytes)?;
     if ctx.access.is_in_transaction() {
         let mut after = (*before).clone();
-        after.apply(change);
+        after.apply(change, ctx.caller.server.node.scripts.shares().libraries());
         ctx.caller.session.change_libraries(Arc::new(after));
     } else {
         drop(before);

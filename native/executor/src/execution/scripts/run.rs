@@ -12,7 +12,7 @@ use crate::execution::{memory, order};
 use crate::node::context::{Context, Fault, Outcome, Rerun};
 use crate::state::refusal;
 use crate::state::scripts::limits::{LONG_LIMITS, SCHEDULER_LIMITS, client_thread_limits};
-use crate::state::scripts::pool::Worker;
+use crate::state::scripts::pool::{Worker, grant_interpreter};
 use crate::state::scripts::{Call, Code};
 use crate::state::transactions::Shards;
 
@@ -169,7 +169,9 @@ fn interpret(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Faul
     };
     let chunk = match code {
         Code::Script(script) => worker.chunk(script)?,
-        Code::Function(member) => worker.function(&member.library, &member.function().name)?,
+        Code::Function(member, text) => {
+            worker.function(&member.library, text, &member.function().name)?
+        }
     };
     let short =
         if ctx.caller.session.own_thread { client_thread_limits() } else { SCHEDULER_LIMITS };
@@ -190,7 +192,7 @@ fn interpret(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Faul
     inner.set_double_format(ctx.reply.double_format());
     let bytes_before = interpreter.memory();
     if long {
-        interpreter.set_meter(Some(memory::grant_script));
+        interpreter.set_meter(Some(grant_interpreter));
         reply.set_meter(Some(memory::grant_result));
         inner.set_meter(Some(memory::grant_reply::<1>));
     }

@@ -13,6 +13,7 @@ use super::explain;
 use crate::node::forward::router::Link;
 use crate::node::server::Server;
 use crate::state::forward::wire::Message;
+use crate::state::scripts::limits::MAX_LIBRARY_BYTES;
 use crate::state::scripts::{Libraries, LibraryChange, stored};
 
 /// The libraries of a link's peer.
@@ -97,11 +98,43 @@ pub fn copy_libraries_after_outage(server: &Server) -> Result<(), String> {
     Ok(())
 }
 
+/// Checks that this node has the memory to copy libraries with so many bytes of text at once.
+pub fn check_copy(server: &Server, bytes: usize) -> Result<(), String> {
+    /// They exist as a message, as texts, as libraries and as records.
+    const COPIES: u64 = 4;
+    let affordable = (server.engine().account().limit() / COPIES).min(MAX_LIBRARY_BYTES as u64);
+    let max_bytes = server.node.scripts.shares().libraries().max(affordable as usize);
+    if bytes <= max_bytes {
+        return Ok(());
+    }
+    Err(format!(
+        "they exceed the {} MiB that this node's memory budget allows; remove some with FUNCTION DELETE",
+        max_bytes >> 20
+    ))
+}
+
+/// The digest and the texts of this node's libraries, for a peer that has asked for them.
+pub fn libraries_for_peer(server: &Server) -> Result<(u64, Vec<u8>), String> {
+    check_copy(server, server.node.scripts.current_libraries().text_bytes())?;
+    let read = server.with_access(|access| {
+        let libraries = server.node.scripts.current_libraries();
+        Ok((libraries.digest(), stored::texts(access, &libraries)?))
+    });
+    read.map_err(explain)
+}
+
 /// Replaces this group's libraries by those in `texts`, unless they are no longer `own`.
 fn replace_libraries(server: &Server, own: &Libraries, texts: &[u8]) -> Result<(), String> {
     let failed = |why: String| format!("cannot copy the function libraries: {why}");
-    let texts = functions::read(texts).map_err(|error| failed(error.to_string()))?;
-    let loaded = server.node.scripts.load_accepted(&texts);
+    let mut decoded = Vec::new();
+    let mut bytes = 0;
+    for text in functions::texts(texts) {
+        let text = text.map_err(|error| failed(error.to_string()))?;
+        bytes += text.len();
+        check_copy(server, bytes).map_err(failed)?;
+        decoded.push(text);
+    }
+    let loaded = server.node.scripts.load_accepted(&decoded);
     let libraries = loaded.map_err(|line| failed(String::from_utf8_lossy(&line).into()))?;
     let change = LibraryChange::Add { libraries, replace: true, clear: true };
     let place = (server.engine().reserved_space(), server.shards());
@@ -109,7 +142,7 @@ fn replace_libraries(server: &Server, own: &Libraries, texts: &[u8]) -> Result<(
         if server.node.scripts.current_libraries().version() != own.version() {
             return Ok(None);
         }
-        stored::write(access, place, own, &change)?;
+        stored::write(access, place, own, &change, MAX_LIBRARY_BYTES)?;
         Ok(Some(access.depends_on()))
     });
     if let Some(position) = written.map_err(|fault| failed(explain(fault)))? {

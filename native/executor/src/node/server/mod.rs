@@ -160,6 +160,7 @@ impl Node {
 
 impl Server {
     pub fn new(node: Arc<Node>, engine: Arc<Engine>, opening: Opening) -> Server {
+        node.scripts.size_by(engine.max_memory());
         Server {
             shards: u16::try_from(engine.shards()).unwrap_or(u16::MAX).max(1),
             field_expiry: Arc::clone(&node.observer.field_expiry),
@@ -201,7 +202,7 @@ impl Server {
 
     /// Loads the function libraries from the store.
     pub fn restore_functions(&self) -> Result<(), OpenError> {
-        let restored = self.node.scripts.restore(&self.engine, wall_clock_us() / 1000, self.shards);
+        let restored = self.node.scripts.restore(&self.engine, wall_clock_us() / 1000);
         restored.map_err(|why| {
             let way = "FERRICSTORE_SCRIPTING=off starts without them";
             OpenError::Config(format!("cannot load the function libraries ({way}): {why}"))

@@ -127,6 +127,7 @@ fn stats(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         ("budget.objects", Number(stats.object_bytes)),
         ("budget.decoding", charged(Purpose::Decoding)),
         ("budget.compaction", charged(Purpose::Compaction)),
+        ("budget.background", Number(memory.background)),
         ("budget.search", Number(ctx.caller.server.search().memory().bytes())),
         ("budget.transactions", charged(Purpose::Writes)),
         ("budget.replies", charged(Purpose::Replies)),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ferric_archive::Phase;
+use ferric_engine::account::{Charge, Purpose};
 use ferric_engine::feed::Archived;
 
 use crate::base::job::Job;
@@ -20,8 +21,11 @@ fn download(server: &Server, frame: u64) -> Option<Download> {
     let (archive, timeline) = (archive_of(server)?, archive_status(server)?.timeline);
     // A slow bucket must not keep a closed engine in memory.
     let engine = Arc::downgrade(server.engine());
+    let account = Arc::clone(server.engine().account());
     Some(Box::new(move || {
-        let frames = match archive.read_frames(timeline, frame) {
+        let mut memory = Charge::new(Purpose::Transfers);
+        let mut reserve = |bytes| Ok(memory.reserve(&account, bytes, &|| false)?);
+        let frames = match archive.read_frames(timeline, frame, &mut reserve) {
             Ok(frames) => frames,
             Err(error) if error.is_loss() => {
                 log::warn!("change feed: frame {frame} is lost in the archive: {error}");
@@ -59,6 +63,7 @@ pub(super) fn frames(
         Some(_) => {}
     }
     let timeline = server.engine().timeline();
+    server.feed().archived.size_by(server.engine().account());
     if let Some(frames) = server.feed().archived.cached(timeline, frame) {
         return Ok(Some(frames));
     }

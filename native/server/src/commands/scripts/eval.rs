@@ -1,8 +1,10 @@
 //! EVAL, EVALSHA, EVAL_RO, EVALSHA_RO.
 
 use ferric_commands::arguments::parse_i64_or_fault;
+use ferric_engine::account::Refusable;
 use ferric_lua::Digest;
 
+use crate::execution::memory::limited;
 use crate::execution::scripts::run::run;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::scripts::{Call, Code, ScriptRef};
@@ -67,7 +69,8 @@ pub(super) fn learn(
     keep: bool,
 ) -> Result<ScriptRef, Fault> {
     ctx.bound(source.len(), MAX_QUICK_SCRIPT_BYTES)?;
-    Ok(ctx.caller.server.node.scripts.learn(source, keep)?)
+    let learn = || Ok(ctx.caller.server.node.scripts.learn(source, keep)?);
+    if ctx.long { limited(Refusable::Everything, learn) } else { learn() }
 }
 
 /// Splits the arguments after the key count into keys and other arguments.

@@ -1,15 +1,27 @@
 //! FUNCTION and FCALL.
 
+use std::borrow::Cow;
+
+use ferric_commands::stored::MAX_COPY;
+use ferric_engine::account::Refusable;
 use ferric_runtime::time;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::{is_option, matches_ignoring_case};
 
 use super::cache::end;
 use super::eval::keys_and_arguments;
-use crate::execution::scripts::functions::{change, libraries, may_be_repeated};
+use crate::execution::memory::limited;
+use crate::execution::scripts::functions::{change, libraries, max_bytes, may_be_repeated};
 use crate::execution::scripts::run::run;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
-use crate::state::scripts::{Call, Code, Function, Kind, LibraryChange};
+use crate::state::scripts::libraries::{Library, TOO_LARGE};
+use crate::state::scripts::{
+    Call, Code, Function, Kind, Libraries, LibraryChange, grant_copy, stored,
+};
+
+/// A text that is written exists in its library and in the log. One that is read exists as a copy
+/// and in the reply.
+const COPIES: usize = 2;
 
 pub(crate) const HANDLERS: Handlers = &[
     ("fcall", fcall),
@@ -38,7 +50,28 @@ fn call(ctx: &mut Context<'_, '_>, args: Args<'_>, read_only: bool) -> Outcome {
     let function = libraries.function(args[1]).ok_or(Fault::error("ERR Function not found"))?;
     let count = parse_i64(args[2]).ok_or(Fault::error("ERR Bad number of keys provided"))?;
     let (keys, arguments) = keys_and_arguments(args, count)?;
-    run(ctx, &Call { code: Code::Function(function), keys, arguments, read_only })
+    let text = match &function.library.code {
+        Some(code) => Cow::Borrowed(code.as_slice()),
+        None => read_text(ctx, &libraries, &function.library)?,
+    };
+    run(ctx, &Call { code: Code::Function(function, &text), keys, arguments, read_only })
+}
+
+#[cold]
+fn read_text<'l>(
+    ctx: &mut Context<'_, '_>,
+    libraries: &Libraries,
+    library: &'l Library,
+) -> Result<Cow<'l, [u8]>, Fault> {
+    ctx.move_to_worker()?;
+    charge_texts(ctx, library.text_bytes)?;
+    stored::text(ctx.access, libraries, library)
+}
+
+/// Charges the copies of texts that have so many bytes in all.
+fn charge_texts(ctx: &Context<'_, '_>, bytes: usize) -> Outcome {
+    ctx.bound(bytes, MAX_COPY)?;
+    limited(Refusable::Everything, || Ok(grant_copy(COPIES * bytes)?))
 }
 
 fn load(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
@@ -52,7 +85,9 @@ fn load(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let known = libraries(ctx)?;
     let is_repeated = may_be_repeated(ctx) && known.has_text(code);
     let is_free = |name: &[u8]| replace || is_repeated || !known.has(name);
-    let library = ctx.caller.server.node.scripts.load_library(code, is_free)?;
+    charge_texts(ctx, code.len())?;
+    let scripts = &ctx.caller.server.node.scripts;
+    let library = limited(Refusable::Everything, || Ok(scripts.load_library(code, is_free)?))?;
     // A reference held during the change would force a copy of the libraries.
     drop(known);
     let name = library.name.clone();
@@ -102,6 +137,14 @@ fn list(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let libraries = libraries(ctx)?;
     let is_wanted = |name| pattern.is_none_or(|pattern| matches_ignoring_case(pattern, name));
     let wanted: Vec<_> = libraries.all().filter(|library| is_wanted(&library.name)).collect();
+    let mut texts = Vec::new();
+    if with_code {
+        charge_texts(ctx, wanted.iter().map(|library| library.text_bytes).sum())?;
+        for library in &wanted {
+            texts.push(stored::text(ctx.access, &libraries, library)?);
+        }
+    }
+    let mut texts = texts.into_iter();
     ctx.reply.array(wanted.len());
     for library in wanted {
         ctx.reply.map(if with_code { 4 } else { 3 });
@@ -112,9 +155,9 @@ fn list(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         ctx.reply.bulk_str("functions");
         ctx.reply.array(library.functions.len());
         library.functions.iter().for_each(|function| describe(ctx, function));
-        if with_code {
+        if let Some(text) = texts.next() {
             ctx.reply.bulk_str("library_code");
-            ctx.reply.bulk(&library.code);
+            ctx.reply.bulk(&text);
         }
     }
     Ok(())
@@ -168,7 +211,9 @@ fn kill(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
 
 fn dump(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     let libraries = libraries(ctx)?;
-    ctx.reply.bulk(&ferric_rdb::functions::seal(libraries.texts()));
+    charge_texts(ctx, libraries.text_bytes())?;
+    let texts = stored::texts(ctx.access, &libraries)?;
+    ctx.reply.bulk(&ferric_rdb::functions::seal(texts));
     Ok(())
 }
 
@@ -188,10 +233,20 @@ fn restore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.move_to_worker()?;
     let texts = ferric_rdb::payload::verify(args[2])
         .ok_or(Fault::error("ERR DUMP payload version or checksum are wrong"))?;
-    let texts = ferric_rdb::functions::read(texts).map_err(|why| format!("ERR {why}"))?;
+    let max_bytes = max_bytes(ctx).max(libraries(ctx)?.text_bytes());
     let scripts = &ctx.caller.server.node.scripts;
-    let loaded = texts.iter().map(|text| scripts.load_library(text, |_| true));
-    let libraries = loaded.collect::<Result<Vec<_>, _>>()?;
+    let mut libraries = Vec::new();
+    let mut bytes = 0;
+    for text in ferric_rdb::functions::texts(texts) {
+        let text = text.map_err(|why| format!("ERR {why}"))?;
+        bytes += text.len();
+        if bytes > max_bytes {
+            return Err(TOO_LARGE.to_vec().into());
+        }
+        charge_texts(ctx, bytes)?;
+        libraries
+            .push(limited(Refusable::Everything, || Ok(scripts.load_library(&text, |_| true)?))?);
+    }
     change(ctx, LibraryChange::Add { libraries, replace, clear: flush })?;
     ctx.reply.ok();
     Ok(())

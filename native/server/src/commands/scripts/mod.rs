@@ -6,4 +6,6 @@ pub(crate) mod function;
 #[cfg(test)]
 mod function_tests;
 #[cfg(test)]
+mod memory_tests;
+#[cfg(test)]
 mod tests;

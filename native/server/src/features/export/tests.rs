@@ -267,6 +267,17 @@ fn copies_are_limited_and_removed_after_a_lost_client_or_a_crash() {
     assert!(!has_copies(&fixture.reopened(ServerOptions::default()).disk));
 }
 
+#[test]
+fn an_export_is_charged_until_it_ends() {
+    let mut fixture = Fixture::new();
+    fixture.run(&format!("SET long {}", noise(2 << 20)));
+    let account = Arc::clone(fixture.server.engine().account());
+    let download = Download::start(&fixture, SYNC);
+    wait_until!(account.bytes(ferric_engine::account::Purpose::Exports) > 0);
+    drop(download);
+    wait_until!(account.bytes(ferric_engine::account::Purpose::Exports) == 0);
+}
+
 #[derive(Clone, Default)]
 struct SharedBytes(Arc<Mutex<Vec<u8>>>);
 

@@ -8,6 +8,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use ferric_engine::Engine;
+use ferric_engine::account::{Charge, Purpose};
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::thread;
 
@@ -90,9 +91,15 @@ impl Task {
         if needs_barrier {
             catch_up(&engine)?;
         }
+        let account = Arc::clone(engine.account());
+        let reading_bytes = reading_bytes(engine.max_memory());
+        let mut memory = Charge::new(Purpose::Exports);
+        let needed = reading_bytes + engine.stats().index_bytes;
+        let is_cancelled = || shared.cancelled.load(Relaxed);
+        memory.reserve(&account, needed, &is_cancelled).map_err(Error::failed)?;
         let copy = engine.temporary_copy(&slot.dir).map_err(Error::Failed)?;
         let mut options = copy.options();
-        options.max_memory = reading_bytes(engine.max_memory());
+        options.max_memory = reading_bytes;
         options.cancelled = Arc::clone(&shared.cancelled);
         if let Destination::Save(file) = &mut destination {
             file.reserve_bytes = engine.stats().disk_reserve_bytes;
@@ -100,6 +107,7 @@ impl Task {
         // A cluster node may reopen its store meanwhile, and needs the old engine's memory then.
         drop(engine);
         let mut source = super::open(&options, databases).map_err(Error::failed)?;
+        source.store.charge_values_to(account);
         if let Destination::Replica(plan) = &destination {
             source.is_for_standby = plan.standby.is_some();
             source.is_extended = plan.is_extended;

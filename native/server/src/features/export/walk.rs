@@ -67,10 +67,14 @@ impl Source {
         if now_ms != 0 {
             writer.auxiliary("ctime", (now_ms / 1000).to_string());
         }
-        let mut libraries = self.libraries()?;
-        libraries.retain(|_| !request.is_keys_only);
         let record = groups::stored::read(engine).map_err(Error::Failed)?;
-        libraries.iter().for_each(|text| writer.library(text));
+        let mut libraries = 0;
+        if !request.is_keys_only {
+            self.for_each_library(&mut |text| {
+                writer.library(&text);
+                libraries += 1;
+            })?;
+        }
         if !request.is_functions_only && !request.is_keys_only {
             self.write_search_indexes(&mut writer)?;
         }
@@ -99,7 +103,7 @@ impl Source {
         }
         walk.writer.end_file().map_err(|error| Error::Failed(format!("cannot write: {error}")))?;
         let (group, slots) = (record.id, record.is_sharded().then_some(record.slots));
-        Ok(Summary { keys: walk.keys, libraries: libraries.len() as u64, left_out, slots, group })
+        Ok(Summary { keys: walk.keys, libraries, left_out, slots, group })
     }
 
     /// The default if the store follows no server.
@@ -109,14 +113,17 @@ impl Source {
     }
 
     pub(super) fn is_incomplete(&self) -> Result<bool, Error> {
-        let is_empty = self.store.engine().stats().keys == 0 && self.libraries()?.is_empty();
+        let mut is_empty = self.store.engine().stats().keys == 0;
+        if is_empty {
+            self.for_each_library(&mut |_| is_empty = false)?;
+        }
         Ok(standby::is_incomplete(&self.position()?, is_empty))
     }
 
-    fn libraries(&self) -> Result<Vec<Vec<u8>>, Error> {
+    fn for_each_library(&self, visit: &mut dyn FnMut(Vec<u8>)) -> Result<(), Error> {
         let engine = self.store.engine();
         let failed = |why| Error::Failed(format!("cannot read the function libraries: {why}"));
-        Ok(stored::read(engine, self.now_ms, engine.shards() as u16).map_err(failed)?.texts)
+        stored::read(engine, self.now_ms, &mut |text, _| visit(text)).map(drop).map_err(failed)
     }
 
     /// Checks that a replica can follow the log after this store.
@@ -127,8 +134,11 @@ impl Source {
             ));
         }
         if plan.is_redis {
-            let checked = self.libraries()?.iter().try_for_each(|text| check_for_redis(text));
-            checked.map_err(Error::Unsupported)?;
+            let mut refusal = None;
+            self.for_each_library(&mut |text| {
+                refusal = refusal.take().or_else(|| check_for_redis(&text).err());
+            })?;
+            refusal.map_or(Ok(()), |why| Err(Error::Unsupported(why)))?;
         }
         let databases = plan.databases;
         let mut found = None;
@@ -198,6 +208,7 @@ impl Source {
                 ReadError::Unavailable => {
                     format!("{key} is in the cloud tier, which is unavailable")
                 }
+                ReadError::Cold => format!("there is not enough free memory to read {key}"),
                 other => format!("cannot read {key}: {other:?}"),
             })
         })?;

@@ -19,6 +19,7 @@ use super::order::Order;
 use super::{Endpoint, SUSPECT_MS, heartbeat_interval_ms, send_map};
 use crate::base::progress::Exclusive;
 use crate::node::catalog::libraries::announced_libraries;
+use crate::node::catalog::libraries::libraries_for_peer;
 use crate::node::forward::served::LastWrites;
 use crate::node::groups::receive_map;
 use crate::node::opening::Current;
@@ -246,11 +247,14 @@ impl Inbound {
                 let mark = Mark { receiver, link, count };
                 self.server.node.mesh.follow_mark(self.server.node_name(), mark);
             }
-            Message::GetLibraries {} => {
-                let libraries = self.server.node.scripts.current_libraries();
-                let (digest, texts) = (libraries.digest(), &libraries.texts());
-                self.outbox.push(Message::Libraries { digest, texts });
-            }
+            Message::GetLibraries {} => match libraries_for_peer(&self.server) {
+                Ok((digest, texts)) => {
+                    self.outbox.push(Message::Libraries { digest, texts: &texts });
+                }
+                Err(why) => {
+                    log::warn!("cannot send the function libraries to another group: {why}")
+                }
+            },
             Message::Interest { kind, name, count } => {
                 self.server.node.mesh.set_remote(self.trunk.number, kind, name, count);
                 if kind == Interest::Monitor {

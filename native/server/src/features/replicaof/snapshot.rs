@@ -23,6 +23,7 @@ use super::apply::{Applier, Batch};
 use super::handshake::{FullSync, line, unexpected};
 use super::{replaced, standby};
 use crate::base::clock::wall_clock_us;
+use crate::node::catalog::libraries::check_copy;
 use crate::node::context::{Args, Fault};
 use crate::node::server::Server;
 use crate::node::standby::{Message, OPTION, is_copied};
@@ -34,8 +35,6 @@ use crate::state::search::definitions::{self, MAX_INDEXES};
 
 /// Larger values are written in chunks, which bounds their memory and the time they hold locks.
 const MAX_WHOLE_BYTES: usize = 8 << 20;
-/// Bytes of function libraries, as for FUNCTION LOAD.
-const MAX_LIBRARY_BYTES: usize = 256 << 20;
 /// Stands for the reserved key space in [`Names`].
 const RESERVED: u64 = u64::MAX;
 const MARK_BYTES: usize = 40;
@@ -372,10 +371,10 @@ impl<'l, 'h> Loader<'l, 'h> {
 
     fn library(&mut self, code: Vec<u8>) -> Result<(), End> {
         self.libraries.push(code);
-        if self.libraries.iter().map(Vec::len).sum::<usize>() > MAX_LIBRARY_BYTES {
-            return Err(End::stopped("the source's function libraries exceed 256 MiB"));
-        }
-        Ok(())
+        let server = self.applier.store().get()?;
+        check_copy(&server, self.libraries.iter().map(Vec::len).sum()).map_err(|why| {
+            End::stopped(format!("cannot copy the source's function libraries: {why}"))
+        })
     }
 
     /// Replaces the libraries in one unit, so that callers never miss a function.

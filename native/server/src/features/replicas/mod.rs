@@ -45,8 +45,9 @@ use pipe::Pipe;
 
 /// Leaders of earlier versions log no tombstones for expired keys.
 const CLUSTER_VERSION: u32 = 5;
-/// A link's backlog takes at most a 32nd of the memory budget, within these limits.
-const MIN_BACKLOG_BYTES: u64 = 2 << 20;
+/// A link's backlog takes at most the memory budget divided by this, within the two limits.
+const BACKLOG_DIVISOR: u64 = 64;
+const MIN_BACKLOG_BYTES: u64 = 512 << 10;
 const MAX_BACKLOG_BYTES: u64 = 16 << 20;
 
 /// The error for PSYNC. With this code a replica keeps its data, and asks again after a second.
@@ -174,7 +175,8 @@ pub(crate) fn start(
     };
     let hold = engine.hold_log(address);
     let id = format!("{}{:016x}", history.name(engine), random_u64());
-    let backlog_bytes = (engine.max_memory() / 32).clamp(MIN_BACKLOG_BYTES, MAX_BACKLOG_BYTES);
+    let backlog_bytes =
+        (engine.max_memory() / BACKLOG_DIVISOR).clamp(MIN_BACKLOG_BYTES, MAX_BACKLOG_BYTES);
     let link = Link::new(id, plan, (offset, hold.get()), 1 << backlog_bytes.ilog2());
     // On a failure, dropping this ends the link.
     let attachment =

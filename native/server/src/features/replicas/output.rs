@@ -21,9 +21,6 @@ use crate::state::export::LIST_NODE;
 use crate::state::export::queue::MAX_CHUNK_BYTES;
 use crate::state::replicas::link::{End, Part};
 
-/// Each flush for a Redis replica waits for a commit of its [limit](super::limit).
-const FLUSH_BYTES: usize = 1 << 20;
-
 pub(super) struct Output {
     pub pipe: Pipe,
     buffer: Encoder,
@@ -128,7 +125,8 @@ impl Output {
                 self.long_arg(arg.len() as u64, |pipe| _ = pipe.send(Part::Commands, arg));
             }
         }
-        if self.buffer.len() >= FLUSH_BYTES {
+        // Each flush for a Redis replica waits for a commit of its limit.
+        if self.buffer.len() >= self.pipe.link.batch_bytes() {
             self.flush();
         }
     }

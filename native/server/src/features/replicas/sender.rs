@@ -17,7 +17,6 @@ use super::standby::{self, Marker};
 use super::translate::Translator;
 use crate::base::clock::steady_ms;
 use crate::state::export::queue::{Event, Transfer};
-use crate::state::export::reading_bytes;
 use crate::state::export::summary::Error;
 use crate::state::replicas::history::History;
 use crate::state::replicas::link::{End, Milestone, Part};
@@ -92,8 +91,6 @@ fn refuse(pipe: &Pipe, end: &End, pause_ms: u64) {
 fn send_snapshot(pipe: &Pipe, snapshot: Transfer) -> Result<Position, End> {
     let Pipe { link, node, .. } = pipe;
     let began_ms = steady_ms();
-    let stats = pipe.check()?.stats();
-    link.set_thread_bytes(reading_bytes(stats.max_memory) + stats.index_bytes);
     // The export has checked all data by then, so a replica that is refused keeps what it has.
     let (position, length) = match next_event(pipe, &snapshot, b"\n")? {
         Event::Start { position, length } => (position, length),
@@ -130,7 +127,6 @@ fn send_snapshot(pipe: &Pipe, snapshot: Transfer) -> Result<Position, End> {
             }
             Event::End(Ok(_)) => {
                 pipe.send(Part::Preamble, mark.as_bytes())?;
-                link.set_thread_bytes(0);
                 return Ok(position);
             }
             event => return Err(failure(event)),
@@ -266,7 +262,7 @@ impl Sender<'_> {
 
     fn round(&mut self, engine: &Engine) -> Result<bool, End> {
         let unreadable = |error: FeedError| {
-            let is_temporary = matches!(error, FeedError::Io(_) | FeedError::WouldBlock);
+            let is_temporary = matches!(error, FeedError::Io(_));
             let end = if is_temporary { End::Closed } else { End::Restart };
             end(format!("cannot read the log: {error}"))
         };
@@ -276,7 +272,15 @@ impl Sender<'_> {
         let offset = self.translator.out.offset();
         self.translator.begin_round(engine);
         let has_more = loop {
-            let Some(record) = reader.read_logged().map_err(unreadable)? else { break false };
+            let record = match reader.read_logged() {
+                // It has waited for memory. The link's bounds end these attempts.
+                Err(FeedError::WouldBlock) => {
+                    self.pipe.check()?;
+                    continue;
+                }
+                record => record.map_err(unreadable)?,
+            };
+            let Some(record) = record else { break false };
             self.translator.add(record, &past)?;
             if reader.work() >= ROUND_BYTES && reader.position().is_at_frame_end() {
                 break true;

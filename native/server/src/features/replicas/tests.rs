@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ferric_commands::slot::shard_of;
+use ferric_engine::account::Purpose;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{PageError, PageId, PageSource, PinnedObject};
 use ferric_resp::Value;
@@ -332,6 +333,24 @@ fn a_payload_counts_as_memory_while_it_waits_for_its_replica() {
     link.end(End::Closed("the test has ended".into()));
     assert!(sender.join().expect("joined"));
     assert!(link.memory_bytes() < BYTES);
+}
+
+#[test]
+fn a_replica_that_does_not_read_holds_little_of_a_small_budget_and_its_value_is_charged() {
+    const VALUE_BYTES: u64 = 5 << 20;
+    let mut store = source();
+    store.server.engine().set_max_memory(32 << 20);
+    let mut replica = Replica::synced(&store);
+    replica.acknowledge(&store);
+    store.write(&format!("SET long {}", "x".repeat(VALUE_BYTES as usize)));
+    let account = Arc::clone(store.server.engine().account());
+    eventually("the value is charged", || account.bytes(Purpose::Transfers) > VALUE_BYTES);
+    replica.receive(&store, |input| input.len() as u64 > VALUE_BYTES);
+    assert!(store.server.node.replicas.memory_bytes() <= 1 << 20);
+    eventually("its charge has ended", || {
+        replica.send(&store, b"");
+        account.bytes(Purpose::Transfers) == 0
+    });
 }
 
 #[test]

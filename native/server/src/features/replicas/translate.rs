@@ -33,10 +33,13 @@ use crate::state::replicas::link::End;
 use crate::state::scripts::load::check_for_redis;
 use crate::state::scripts::stored::library_name;
 
-/// Remembered values take at most the memory budget divided by this.
+/// The links divide the memory budget equally. A link's remembered values take at most its share
+/// divided by this.
 const RECENT_PART: u64 = 32;
 /// The same for the payload that is being sent.
 const PAYLOAD_PART: u64 = 32;
+/// The same for what is remembered between rounds, with a value that is beyond the first limit.
+const LARGE_VALUE_PART: u64 = 2;
 /// How many keys may be behind, and for how long once the translator has reached the log's end.
 const MAX_STALE_KEYS: usize = 1 << 16;
 const MAX_STALE_MS: u64 = 30_000;
@@ -64,6 +67,8 @@ pub(super) struct Translator {
     /// See [`Editor::placeholder`].
     placeholder: String,
     recent: Recent,
+    /// This link's share of the memory budget.
+    share: u64,
     unsent: IndexMap<Name, Unsent, HashKeys>,
     /// The key that the last record has given a large value, perhaps by a rename.
     last_replaced: Option<Name>,
@@ -115,6 +120,7 @@ impl Translator {
             reserved_space: 0,
             placeholder: format!("{:016x}{:016x}", random_u64(), random_u64()),
             recent: Recent::default(),
+            share: 0,
             unsent: IndexMap::default(),
             last_replaced: None,
             libraries: BTreeMap::new(),
@@ -128,8 +134,9 @@ impl Translator {
 
     pub(super) fn begin_round(&mut self, engine: &Engine) {
         self.reserved_space = engine.reserved_space();
-        self.recent.max_bytes = (engine.max_memory() / RECENT_PART) as usize;
-        self.out.max_kept_bytes = engine.max_memory() / PAYLOAD_PART;
+        self.share = engine.max_memory() / self.out.pipe.node.replicas.links().len().max(1) as u64;
+        self.recent.max_bytes = (self.share / RECENT_PART) as usize;
+        self.out.max_kept_bytes = self.share / PAYLOAD_PART;
         self.last_replaced = None;
         self.renamed = Some(Vec::new());
     }
@@ -371,11 +378,15 @@ impl Translator {
         }
         self.send_libraries()?;
         self.out.commit();
-        self.out.pipe.link.set_thread_bytes(self.recent.bytes as u64);
+        if self.recent.bytes as u64 > self.share / LARGE_VALUE_PART {
+            self.recent.clear();
+        }
+        let link = &self.out.pipe.link;
+        link.set_thread_bytes((self.recent.bytes + link.batch_bytes()) as u64);
         Ok(())
     }
 
-    /// Waits out an outage of the cloud tier, which a new snapshot would meet too.
+    /// Waits out an outage of the cloud tier or a lack of memory, which a new snapshot would meet too.
     fn send_whole(
         &mut self,
         name: NameRef<'_>,

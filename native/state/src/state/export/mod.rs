@@ -24,12 +24,12 @@ pub const MAX_EXPORTS: usize = 2;
 pub const LIST_NODE: NodeSize = NodeSize::Bytes(8 << 10);
 
 /// An export's memory for reading, besides the index and the largest value.
-const MIN_READING_BYTES: u64 = 16 << 20;
+const MIN_READING_BYTES: u64 = 8 << 20;
 pub const MAX_READING_BYTES: u64 = 64 << 20;
 
 /// That memory in a server with this budget.
 pub fn reading_bytes(budget: u64) -> u64 {
-    (budget / 4).clamp(MIN_READING_BYTES, MAX_READING_BYTES)
+    (budget / 8).clamp(MIN_READING_BYTES, MAX_READING_BYTES)
 }
 
 /// Which directories are in use.

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use ferric_engine::account::Account;
 use ferric_engine::feed::Archived;
 use ferric_engine::history::Timeline;
 use ferric_runtime::sync::Mutex;
@@ -11,8 +12,9 @@ use ferric_runtime::sync::Mutex;
 use crate::base::clock::steady_ms;
 use crate::base::job::Done;
 
-/// The cache's size limit, not counting the latest download, and the idle time before eviction.
-const CACHE_BYTES: usize = 32 << 20;
+/// The cache's size limit in [buffers](Account::buffer_bytes), not counting the latest download.
+const CACHE_BUFFERS: usize = 2;
+/// The idle time before eviction.
 const CACHE_MS: u64 = 30_000;
 
 /// Reads frames; `None` if the archive does not have them. An error is temporary.
@@ -46,9 +48,26 @@ struct State {
     /// The timeline of the cached frames. A forced recovery starts another that reuses frame
     /// numbers.
     timeline: Timeline,
+    max_bytes: usize,
+}
+
+impl State {
+    fn bytes(&self) -> usize {
+        self.cache.iter().map(|(frames, _)| frames.size()).sum()
+    }
 }
 
 impl Cache {
+    /// Derives the size limit from a store's budget.
+    pub fn size_by(&self, account: &Account) {
+        self.0.lock().max_bytes = CACHE_BUFFERS * account.buffer_bytes() as usize;
+    }
+
+    /// The memory of the cached frames.
+    pub fn bytes(&self) -> usize {
+        self.0.lock().bytes()
+    }
+
     pub(super) fn release_unused(&self) {
         let (mut state, now_ms) = (self.0.lock(), steady_ms());
         let unused = state.cache.partition_point(|(_, used_ms)| used_ms + CACHE_MS < now_ms);
@@ -73,7 +92,7 @@ impl Cache {
         if std::mem::replace(&mut state.timeline, timeline) != timeline {
             evicted.extend(state.cache.drain(..));
         }
-        while state.cache.iter().map(|it| it.0.size()).sum::<usize>() > CACHE_BYTES {
+        while state.bytes() > state.max_bytes {
             evicted.extend(state.cache.pop_front());
         }
         state.cache.push_back((Arc::clone(&frames), steady_ms()));

@@ -16,8 +16,8 @@ use crate::state::clients::Client;
 use crate::state::export::queue::MAX_CHUNK_BYTES;
 use crate::state::pubsub::MailEvent;
 
-/// The thread waits while this much is unsent. Later changes wait in the log.
-const MAX_UNSENT_BYTES: usize = 1 << 20;
+/// The most that [`Link::batch_bytes`] can be.
+const MAX_BATCH_BYTES: usize = 1 << 20;
 const MAX_MILESTONES: usize = 4096;
 
 /// Why a link has ended.
@@ -83,7 +83,7 @@ struct State {
     reached: Milestone,
     /// The last sign of life from the replica.
     heard_ms: u64,
-    /// The memory of the export, and later of the translator.
+    /// The memory of the translator.
     thread_bytes: u64,
     /// The memory of the value that is being sent whole.
     payload_bytes: u64,
@@ -189,6 +189,12 @@ impl Link {
         Some(Attachment { link: Arc::clone(self), decoder: Decoder::new(), client: client.id })
     }
 
+    /// The thread collects this much before it sends, and waits while this much is unsent. Later
+    /// changes wait in the log.
+    pub fn batch_bytes(&self) -> usize {
+        MAX_BATCH_BYTES.min(self.max_backlog_bytes / 2)
+    }
+
     pub fn is_attached(&self) -> bool {
         self.state.lock().client.is_some()
     }
@@ -261,7 +267,7 @@ impl Link {
         let mut state = self.state.lock();
         match state.unsent_bytes() {
             0 => state.wake_connection(),
-            MAX_UNSENT_BYTES.. => {
+            unsent if unsent >= self.batch_bytes() => {
                 self.changed.wait_for(&mut state, timeout);
                 return false;
             }

@@ -13,22 +13,22 @@ use super::source::Hints;
 pub enum Code<'a> {
     /// A script.
     Script(&'a Script),
-    /// A function of a library.
-    Function(&'a Member),
+    /// A function, and the text of its library.
+    Function(&'a Member, &'a [u8]),
 }
 
 impl<'a> Code<'a> {
     pub fn flags(self) -> Flags {
         match self {
             Code::Script(script) => script.flags,
-            Code::Function(member) => member.function().flags,
+            Code::Function(member, _) => member.function().flags,
         }
     }
 
     pub fn hints(self) -> &'a Hints {
         match self {
             Code::Script(script) => &script.hints,
-            Code::Function(member) => &member.function().hints,
+            Code::Function(member, _) => &member.function().hints,
         }
     }
 
@@ -36,7 +36,7 @@ impl<'a> Code<'a> {
     pub fn name(self) -> String {
         match self {
             Code::Script(script) => script.digest.to_string(),
-            Code::Function(member) => member.function().name.clone(),
+            Code::Function(member, _) => member.function().name.clone(),
         }
     }
 
@@ -45,7 +45,7 @@ impl<'a> Code<'a> {
     pub(crate) fn is_ready_in(self, worker: &Worker) -> bool {
         match self {
             Code::Script(script) => worker.has_compiled(script),
-            Code::Function(member) => worker.has(&member.library),
+            Code::Function(member, _) => worker.has(&member.library),
         }
     }
 }

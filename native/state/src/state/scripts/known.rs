@@ -11,9 +11,9 @@ use arc_swap::{ArcSwapOption, Guard};
 use ferric_lua::{Digest, DigestBuildHasher};
 use ferric_runtime::random::HashMap;
 
-use super::{MAX_BYTES, Script};
+use super::Script;
 
-/// Beyond this many scripts from EVAL, one that has not been used recently is evicted, as in Redis
+/// Beyond this many scripts from EVAL, or the cache's memory, one that has not been used recently is evicted, as in Redis
 /// since 7.4. Scripts from SCRIPT LOAD stay.
 const MAX_EVALUATED: usize = 500;
 
@@ -27,6 +27,8 @@ pub(super) struct ScriptCache {
     unloaded: usize,
     /// Memory of all scripts, in bytes.
     bytes: usize,
+    /// The part of it that SCRIPT LOAD has pinned.
+    pinned_bytes: usize,
     /// The number of scripts that have been evicted.
     pub(super) evicted: u64,
     pub(super) published: Arc<Published>,
@@ -49,18 +51,25 @@ impl ScriptCache {
     /// Adds an evictable script. Returns the cached one if another thread has added it meanwhile.
     ///
     /// # Errors
-    /// The error line: the cache is full.
-    pub(super) fn add(&mut self, script: Script) -> Result<Arc<Script>, Vec<u8>> {
+    /// The script, if the pinned ones leave too little of `max_bytes`.
+    pub(super) fn add(
+        &mut self,
+        script: Script,
+        max_bytes: usize,
+    ) -> Result<Arc<Script>, Arc<Script>> {
         if let Some(known) = self.scripts.get(&script.digest) {
             return Ok(Arc::clone(known));
         }
-        if self.bytes + script.bytes() > MAX_BYTES {
-            return Err(b"OOM the script cache is full; clear it with SCRIPT FLUSH".to_vec());
+        let script = Arc::new(script);
+        if self.pinned_bytes + script.bytes() > max_bytes {
+            script.forgotten.store(true, Relaxed);
+            return Err(script);
         }
-        if self.unloaded >= MAX_EVALUATED {
+        while !self.evaluated.is_empty()
+            && (self.unloaded >= MAX_EVALUATED || self.bytes + script.bytes() > max_bytes)
+        {
             self.evict_one();
         }
-        let script = Arc::new(script);
         self.bytes += script.bytes();
         self.unloaded += 1;
         self.evaluated.push_back(Arc::clone(&script));
@@ -82,11 +91,15 @@ impl ScriptCache {
         // The script may have been evicted since it was found, and another with the same text
         // added.
         if let Some(known) = self.scripts.get(&script.digest) {
-            self.unloaded -= usize::from(!known.loaded.swap(true, Relaxed));
+            if !known.loaded.swap(true, Relaxed) {
+                self.unloaded -= 1;
+                self.pinned_bytes += known.bytes();
+            }
             return;
         }
         script.loaded.store(true, Relaxed);
         script.forgotten.store(false, Relaxed);
+        self.pinned_bytes += script.bytes();
         self.bytes += script.bytes();
         self.scripts.insert(script.digest, Arc::clone(script));
     }
@@ -219,7 +232,7 @@ mod tests {
     fn add(known: &mut ScriptCache, number: u64) -> Arc<Script> {
         let text = format!("return {number}");
         let script = Script::new(text.as_bytes(), Digest::of(text.as_bytes())).expect("a script");
-        known.add(script).expect("there is room")
+        known.add(script, usize::MAX).ok().expect("there is room")
     }
 
     #[test]

@@ -6,10 +6,9 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_engine::{Engine, Lsn};
 use ferric_lua::{Allowance, Interpreter};
-use sha1::{Digest, Sha1};
 
-use super::libraries::{Function, Libraries, Library, LibraryChange};
-use super::limits::{LONG_LIMITS, load_limits};
+use super::libraries::{Function, Libraries, Library, LibraryChange, digest_of};
+use super::limits::LONG_LIMITS;
 use super::{Scripts, shebang, stored};
 
 /// Checks that Redis can load a stored library. It exits if a snapshot has one that it cannot.
@@ -41,7 +40,7 @@ impl Scripts {
     pub fn apply(&self, change: LibraryChange<'_>, position: Lsn) {
         let mut libraries = self.libraries.write();
         self.published_libraries.store(None);
-        Arc::make_mut(&mut libraries.0).apply(change);
+        Arc::make_mut(&mut libraries.0).apply(change, self.shares().libraries());
         libraries.1 = position;
     }
 
@@ -58,7 +57,7 @@ impl Scripts {
         if !is_free(&name) {
             return Err([b"ERR Library '", name.as_slice(), b"' already exists"].concat());
         }
-        self.load((name, start), code, &load_limits())
+        self.load((name, start), code, &self.shares().loading())
     }
 
     fn load(
@@ -67,8 +66,7 @@ impl Scripts {
         code: &[u8],
         allowance: &Allowance,
     ) -> Result<Library, Vec<u8>> {
-        static IDS: AtomicU64 = AtomicU64::new(0);
-        let id = IDS.fetch_add(1, Relaxed);
+        let id = new_id();
         let mut worker = self.pool.take()?;
         let loaded = worker.load_library(id, &code[start..], allowance);
         self.pool.put(worker);
@@ -76,8 +74,7 @@ impl Scripts {
         if functions.is_empty() {
             return Err(b"ERR No functions registered".to_vec());
         }
-        let digest = Sha1::digest(code).first_chunk().map_or(0, |head| u64::from_le_bytes(*head));
-        Ok(Library { name, code: code.to_vec(), id, digest, start, functions })
+        Ok(library(id, (name, start), code, functions))
     }
 
     /// Runs libraries that have been accepted before, so without the time limit of FUNCTION LOAD.
@@ -88,25 +85,80 @@ impl Scripts {
         texts.iter().map(|text| self.load(shebang::library(text)?, text, &LONG_LIMITS)).collect()
     }
 
-    /// Loads the stored libraries, unless scripts are turned off.
+    /// Loads the stored libraries, unless scripts are turned off. One that cannot be run, as in a
+    /// smaller container than before, has no functions, but can be listed and deleted.
     ///
     /// # Errors
-    /// The reason why they cannot be loaded.
-    pub fn restore(&self, engine: &Engine, now_ms: u64, shards: u16) -> Result<(), String> {
+    /// The reason why they cannot be read.
+    pub fn restore(&self, engine: &Engine, now_ms: u64) -> Result<(), String> {
         if self.pool.check_enabled().is_err() {
             return Ok(());
         }
-        let stored::Stored { version, is_packed, texts } = stored::read(engine, now_ms, shards)?;
+        // Before the store serves, a library may take more than FUNCTION LOAD allows.
+        let free = (engine.account().ceiling() / 2).min(LONG_LIMITS.memory as u64) as usize;
+        let allowance =
+            Allowance { memory: self.shares().loading().memory.max(free), ..LONG_LIMITS };
         let mut restored = Libraries::default();
-        let added = self.load_accepted(&texts).and_then(|libraries| {
-            let all = LibraryChange::Add { libraries, replace: false, clear: false };
-            restored.check(&all)?;
-            restored.apply(all);
-            Ok(())
-        });
-        added.map_err(|line| String::from_utf8_lossy(&line).into_owned())?;
-        (restored.version, restored.is_packed) = (version, is_packed);
+        let mut added = Ok(());
+        let stored = stored::read(engine, now_ms, &mut |text, stored| {
+            // The next change needs all texts to give each its own key.
+            let max_bytes = if stored.is_packed { usize::MAX } else { self.shares().libraries() };
+            let mut add = || {
+                let libraries = vec![self.load_stored(&text, &allowance)?];
+                let change = LibraryChange::Add { libraries, replace: false, clear: false };
+                restored.check(&change, usize::MAX)?;
+                restored.apply(change, max_bytes);
+                Ok(())
+            };
+            if added.is_ok() {
+                added = add();
+            }
+        })?;
+        added.map_err(|line: Vec<u8>| String::from_utf8_lossy(&line).into_owned())?;
+        if restored.all().any(|library| library.code.is_none()) {
+            log::warn!(
+                "the function libraries exceed the {} MiB that the memory budget allows them, so \
+                 some are read from disk for each call. Remove some with FUNCTION DELETE",
+                self.shares().libraries() >> 20
+            );
+        }
+        (restored.version, restored.is_packed) = (stored.version, stored.is_packed);
         self.install(Arc::new(restored), 0);
         Ok(())
+    }
+
+    fn load_stored(&self, code: &[u8], allowance: &Allowance) -> Result<Library, Vec<u8>> {
+        let (name, start) = shebang::library(code)?;
+        self.load((name.clone(), start), code, allowance).or_else(|line| {
+            log::error!(
+                "the functions of the library '{}' are unavailable: {}",
+                name.escape_ascii(),
+                String::from_utf8_lossy(&line)
+            );
+            Ok(library(new_id(), (name, start), code, Vec::new()))
+        })
+    }
+}
+
+fn new_id() -> u64 {
+    static IDS: AtomicU64 = AtomicU64::new(0);
+    IDS.fetch_add(1, Relaxed)
+}
+
+fn library(
+    id: u64,
+    (name, start): (Vec<u8>, usize),
+    code: &[u8],
+    functions: Vec<Function>,
+) -> Library {
+    let digest = digest_of(code);
+    Library {
+        name,
+        code: Some(code.to_vec()),
+        text_bytes: code.len(),
+        id,
+        digest,
+        start,
+        functions,
     }
 }

@@ -25,11 +25,13 @@ use arc_swap::ArcSwapOption;
 use ferric_commands::Args;
 use ferric_commands::table::CommandEntry;
 use ferric_engine::Lsn;
+use ferric_engine::account::{self, Purpose};
 use ferric_lua::Digest;
 use ferric_runtime::sync::RwLock;
 
 use crate::state::forward::mesh::Mesh;
 use known::{Published, Recent, ScriptCache};
+use limits::Shares;
 use pool::Pool;
 use running::Running;
 
@@ -39,8 +41,9 @@ pub use libraries::{Function, Libraries, LibraryChange};
 pub use running::{Kill, Kind, RunningFunction};
 pub use source::Script;
 
-/// Maximum total size of all scripts, in bytes.
-const MAX_BYTES: usize = 256 << 20;
+const CACHE_FULL: &[u8] = b"OOM the script cache is full; clear it with SCRIPT FLUSH";
+/// For a long command, the executor replaces this by the cause, or waits and runs it again.
+const NO_MEMORY: &[u8] = b"ERR not enough memory";
 
 /// The scripts of a server, and its libraries of functions.
 pub struct Scripts {
@@ -76,6 +79,16 @@ impl Scripts {
             may_debug: AtomicBool::default(),
             mesh: Arc::clone(mesh),
         }
+    }
+
+    /// Derives the limits on scripts, libraries and interpreters from a memory budget.
+    pub fn size_by(&self, budget: u64) {
+        self.pool.size_by(budget);
+    }
+
+    /// Those limits.
+    pub fn shares(&self) -> Shares {
+        self.pool.shares()
     }
 
     pub fn allow_debug(&self, allowed: bool) {
@@ -125,10 +138,10 @@ impl Scripts {
         }
     }
 
-    /// Returns the script with this text, and caches it. `keep` pins it against eviction.
+    /// Returns the script with this text, and caches it if it fits. `keep` pins it against eviction.
     ///
     /// # Errors
-    /// The error line: the script does not compile, or the cache is full.
+    /// The error line: the script does not compile, or cannot be pinned because the cache is full.
     pub fn learn(&self, source: &[u8], keep: bool) -> Result<ScriptRef, Vec<u8>> {
         if let Some(script) = self.recent.find(source).filter(|_| !keep) {
             script.note_use();
@@ -139,7 +152,14 @@ impl Scripts {
         let is_new = known.as_ref().is_none_or(|script| keep && !script.loaded.load(Relaxed));
         let script = match known {
             Some(script) => script,
-            None => self.add(Script::new(source, digest)?)?.into(),
+            None => {
+                let script = self.compile(source, digest)?;
+                match self.known.write().add(script, self.shares().scripts()) {
+                    Ok(script) => script.into(),
+                    Err(_) if keep => return Err(CACHE_FULL.to_vec()),
+                    Err(uncached) => return Ok(uncached.into()),
+                }
+            }
         };
         if !keep {
             self.recent.add(&script);
@@ -157,7 +177,7 @@ impl Scripts {
     pub fn adopt(&self, source: &[u8], keep: bool) {
         let Ok(script) = Script::new(source, Digest::of(source)) else { return };
         let mut known = self.known.write();
-        if let Some(script) = known.add(script).ok().filter(|_| keep) {
+        if let Some(script) = known.add(script, self.shares().scripts()).ok().filter(|_| keep) {
             known.keep(&script);
         }
     }
@@ -186,12 +206,14 @@ impl Scripts {
         self.known.read().all()
     }
 
-    fn add(&self, script: Script) -> Result<Arc<Script>, Vec<u8>> {
+    /// A new script that is known to compile.
+    fn compile(&self, source: &[u8], digest: Digest) -> Result<Script, Vec<u8>> {
+        grant_copy(source.len())?;
+        let script = Script::new(source, digest)?;
         let mut worker = self.pool.take()?;
         let compiled = worker.chunk(&script).map(|_| ());
         self.pool.put(worker);
-        compiled?;
-        self.known.write().add(script)
+        compiled.map(|()| script)
     }
 
     /// Whether a script with this digest is cached.
@@ -237,4 +259,18 @@ impl Scripts {
         let (count, bytes) = self.known.read().statistics();
         (count, bytes, self.pool.memory())
     }
+
+    /// The memory of cached scripts, libraries and idle interpreters, in bytes.
+    pub fn memory_bytes(&self) -> usize {
+        let (_, sources, interpreters) = self.statistics();
+        sources + interpreters + self.current_libraries().memory_bytes()
+    }
+}
+
+/// Charges the running command for copies of source texts, `bytes` in all.
+///
+/// # Errors
+/// The error line: the memory is denied.
+pub fn grant_copy(bytes: usize) -> Result<(), Vec<u8>> {
+    if account::grant(Purpose::Copies, bytes as u64) { Ok(()) } else { Err(NO_MEMORY.to_vec()) }
 }

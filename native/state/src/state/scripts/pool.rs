@@ -6,26 +6,28 @@
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
+use ferric_engine::account::{self, Purpose};
 use ferric_lua::{Allowance, Chunk, Digest, DigestBuildHasher, Interpreter, Registered};
 use ferric_resp::{Encoder, Protocol};
 use ferric_runtime::random::HashMap;
 use ferric_runtime::sync::Mutex;
 
 use super::libraries::Library;
-use super::limits::LONG_LIMITS;
+use super::limits::{LONG_LIMITS, MIN_OWN_BYTES, Shares};
 use super::{Code, Script};
 use crate::base::errors::OwnError;
 use crate::base::options::REDIS_VERSION;
 use crate::base::striped::{Striped, thread_number};
 
-/// Maximum memory of a thread's own interpreter. A larger one becomes a spare one.
-const MAX_OWN_BYTES: usize = 4 << 20;
-/// Maximum memory of all spare interpreters.
-const MAX_SPARE_BYTES: usize = 32 << 20;
 /// An interpreter that has compiled more scripts and libraries than this is not reused.
 const MAX_CHUNKS: usize = 2_000;
 /// Maximum memory of an idle interpreter, in bytes.
 const MAX_MEMORY: usize = 16 << 20;
+
+/// The meter of an interpreter, which charges it to the running command.
+pub fn grant_interpreter(bytes: usize) -> bool {
+    account::grant(Purpose::Scripts, bytes as u64)
+}
 
 /// An interpreter and the scripts that it has compiled.
 pub struct Worker {
@@ -47,13 +49,18 @@ impl Worker {
         self.libraries.contains_key(&library.id)
     }
 
-    /// Returns a function of a library, and loads the library if necessary.
+    /// Returns a function of a library, and loads the library from its `text` if necessary.
     ///
     /// # Errors
     /// The error line.
-    pub fn function(&mut self, library: &Library, name: &str) -> Result<Chunk, Vec<u8>> {
+    pub fn function(
+        &mut self,
+        library: &Library,
+        text: &[u8],
+        name: &str,
+    ) -> Result<Chunk, Vec<u8>> {
         if !self.has(library) {
-            self.load_library(library.id, &library.code[library.start..], &LONG_LIMITS)?;
+            self.load_library(library.id, &text[library.start..], &LONG_LIMITS)?;
         }
         let function = self.libraries[&library.id].get(name);
         let other =
@@ -71,10 +78,17 @@ impl Worker {
         code: &[u8],
         allowance: &Allowance,
     ) -> Result<Vec<Registered>, Vec<u8>> {
-        let functions = self.interpreter.load_library(code, allowance)?;
+        let functions = self.metered(|interpreter| interpreter.load_library(code, allowance))?;
         let by_name = functions.iter().map(|it| (it.name.clone(), it.function)).collect();
         self.libraries.insert(id, by_name);
         Ok(functions)
+    }
+
+    fn metered<R>(&self, compile: impl FnOnce(&Interpreter) -> R) -> R {
+        self.interpreter.set_meter(Some(grant_interpreter));
+        let compiled = compile(&self.interpreter);
+        self.interpreter.set_meter(None);
+        compiled
     }
 
     /// Whether a script is compiled already, or is short enough to compile while other clients
@@ -93,7 +107,7 @@ impl Worker {
         if let Some(chunk) = self.chunks.get(&script.digest) {
             return Ok(*chunk);
         }
-        let chunk = script.compile(&self.interpreter)?;
+        let chunk = self.metered(|interpreter| script.compile(interpreter))?;
         self.chunks.insert(script.digest, chunk);
         Ok(chunk)
     }
@@ -109,6 +123,8 @@ pub struct Pool {
     spare: Mutex<Vec<Box<Worker>>>,
     /// Incremented by SCRIPT FLUSH. An interpreter of an earlier generation is not reused.
     generation: AtomicU64,
+    /// The store's memory budget.
+    budget: AtomicU64,
 }
 
 impl Pool {
@@ -117,9 +133,17 @@ impl Pool {
             enabled,
             own: Box::default(),
             spare: Mutex::default(),
-
             generation: AtomicU64::default(),
+            budget: AtomicU64::new(u64::MAX),
         }
+    }
+
+    pub(super) fn size_by(&self, budget: u64) {
+        self.budget.store(budget, Relaxed);
+    }
+
+    pub(super) fn shares(&self) -> Shares {
+        Shares(self.budget.load(Relaxed))
     }
 
     /// # Errors
@@ -194,7 +218,8 @@ impl Pool {
         }
         // Checked under a lock that a flush takes afterwards. Interpreters are freed outside it.
         let is_current = |worker: &Worker| worker.generation == self.generation.load(Relaxed);
-        if let Some(owner) = worker.owner.filter(|_| bytes <= MAX_OWN_BYTES) {
+        let is_small = bytes <= MIN_OWN_BYTES || bytes <= self.shares().own_interpreter();
+        if let Some(owner) = worker.owner.filter(|_| is_small) {
             let mut own = self.own.of(owner).lock();
             if !is_current(&worker) {
                 return;
@@ -205,7 +230,8 @@ impl Pool {
         }
         worker.owner = None;
         let mut spare = self.spare.lock();
-        if is_current(&worker) && memory_of(&spare) + worker.interpreter.memory() <= MAX_SPARE_BYTES
+        if is_current(&worker)
+            && memory_of(&spare) + worker.interpreter.memory() <= self.shares().spare_interpreters()
         {
             spare.push(worker);
         }

@@ -94,7 +94,7 @@ impl Running {
         let (watch, started) = (Arc::clone(watch), time::now());
         let (kind, function) = match call.code {
             Code::Script(_) => (Kind::Script, None),
-            Code::Function(_) => (Kind::Function, Some(describe(call, started))),
+            Code::Function(..) => (Kind::Function, Some(describe(call, started))),
         };
         let mut entry = Entry {
             function,

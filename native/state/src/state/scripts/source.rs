@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_lua::{Chunk, Digest, Interpreter};
 
+use super::limits::LONG_LIMITS;
 use super::shebang::{self, Flags};
 
 /// The chunk name that Lua's errors use for a script.
@@ -71,13 +72,16 @@ impl Script {
     /// # Errors
     /// The error line.
     pub(super) fn compile(&self, interpreter: &Interpreter) -> Result<Chunk, Vec<u8>> {
-        let compiled = interpreter.compile(&self.source[self.start..], CHUNK_NAME);
+        let compiled =
+            interpreter.compile_within(&self.source[self.start..], CHUNK_NAME, LONG_LIMITS.memory);
         compiled
             .map_err(|why| format!("ERR Error compiling script (new function): {why}").into_bytes())
     }
 
     /// Memory of the script, in bytes.
     pub(super) fn bytes(&self) -> usize {
-        self.source.len() + size_of::<Script>()
+        /// Its entries in the cache's table and queue, and the headers of its allocations.
+        const ENTRY_BYTES: usize = 128;
+        self.source.len() + size_of::<Script>() + ENTRY_BYTES
     }
 }

@@ -2,6 +2,7 @@
 //! affected libraries, and a version key. Stores of earlier releases have all texts after the
 //! version in one value, which the next change splits.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ferric_commands::{Fault, Outcome, Rerun, slot};
@@ -9,7 +10,7 @@ use ferric_engine::{Access, Engine, Key, Op};
 use ferric_rdb::functions;
 use ferric_values::string;
 
-use super::libraries::{Libraries, LibraryChange};
+use super::libraries::{Libraries, Library, LibraryChange};
 
 /// The key of the version.
 const VERSION: &[u8] = b"functions";
@@ -27,12 +28,12 @@ pub fn library_name(key: &[u8]) -> Option<&[u8]> {
     key.strip_prefix(LIBRARY)
 }
 
-/// The stored libraries.
+/// How the libraries are stored.
+#[derive(Clone, Copy)]
 pub struct Stored {
     pub(super) version: u64,
     /// All texts are in the version key's value.
     pub(super) is_packed: bool,
-    pub texts: Vec<Vec<u8>>,
 }
 
 /// Splits the version key's value into the version and the packed texts. The value is missing
@@ -42,18 +43,23 @@ fn split_version(value: &[u8]) -> (u64, &[u8]) {
     (u64::from_le_bytes(*version), texts)
 }
 
-/// One key and value that give a new store these libraries, if there are any.
+/// One key and value that give a new store these libraries, if there are any and all are in memory.
 pub fn packed(libraries: &Libraries) -> Option<(&'static [u8], Vec<u8>)> {
-    let texts = Some(libraries.texts()).filter(|texts| !texts.is_empty())?;
+    let texts = libraries.texts().filter(|texts| !texts.is_empty())?;
     Some((VERSION, [&libraries.version().to_le_bytes()[..], &texts].concat()))
 }
 
-/// Reads all libraries. Only for threads that may block.
+/// Passes the text of each library to `visit`, one at a time. Only for threads that may block.
 ///
 /// # Errors
 /// They cannot be read.
-pub fn read(engine: &Engine, now_ms: u64, shards: u16) -> Result<Stored, String> {
+pub fn read(
+    engine: &Engine,
+    now_ms: u64,
+    visit: &mut dyn FnMut(Vec<u8>, Stored),
+) -> Result<Stored, String> {
     let (mut access, space) = (engine.enter(now_ms), engine.reserved_space());
+    let shards = engine.shards() as u16;
     let key = access.key(space, slot::shard_of(VERSION, shards), VERSION);
     let value = access.retry_cold(|access| {
         let mut locked = access.acquire(&key)?;
@@ -61,9 +67,13 @@ pub fn read(engine: &Engine, now_ms: u64, shards: u16) -> Result<Stored, String>
     });
     let value = value.map_err(|error| format!("{error:?}"))?.unwrap_or_default();
     let (version, packed) = split_version(&value);
-    if !packed.is_empty() {
-        let texts = functions::read(packed).map_err(|error| error.to_string())?;
-        return Ok(Stored { version, is_packed: true, texts });
+    let stored = Stored { version, is_packed: !packed.is_empty() };
+    if stored.is_packed {
+        for text in functions::texts(packed) {
+            let text = text.map_err(|error| error.to_string())?;
+            access.unpinned(|| visit(text, stored));
+        }
+        return Ok(stored);
     }
     // The reserved key space may have millions of other keys, and a new leader waits for this. So
     // it is scanned only if there has ever been a library, and without reading values.
@@ -78,18 +88,52 @@ pub fn read(engine: &Engine, now_ms: u64, shards: u16) -> Result<Stored, String>
         });
         cursor = Some(next.map_err(|error| format!("{error:?}"))?).filter(|next| *next != 0);
     }
-    let mut texts = Vec::new();
     for name in &names {
         let key = access.key(space, slot::shard_of(name, shards), name);
         let text = access.retry_cold(|access| {
             Ok(access.acquire(&key)?.get(&key)?.map(|entry| entry.image().into_owned()))
         });
-        texts.extend(text.map_err(|error| format!("{error:?}"))?);
+        if let Some(text) = text.map_err(|error| format!("{error:?}"))? {
+            // What the cache has evicted meanwhile can then be freed.
+            access.unpinned(|| visit(text, stored));
+        }
     }
-    Ok(Stored { version, is_packed: false, texts })
+    Ok(stored)
+}
+
+/// The text of one of these libraries, from the store if it is not in memory.
+///
+/// # Errors
+/// It has to be fetched, or another client is changing the libraries.
+pub fn text<'l>(
+    access: &mut Access<'_>,
+    libraries: &Libraries,
+    library: &'l Library,
+) -> Result<Cow<'l, [u8]>, Fault> {
+    if let Some(code) = &library.code {
+        return Ok(Cow::Borrowed(code));
+    }
+    let name = key_of(&library.name);
+    let key = access.reserved_key(&name);
+    let version_key = access.reserved_key(VERSION);
+    let mut locked = access.acquire_all([&key, &version_key])?;
+    let stored = locked.get(&version_key)?.map_or(0, |entry| split_version(&entry.image()).0);
+    let text = locked.get(&key)?.filter(|_| stored == libraries.version);
+    text.map(|entry| Cow::Owned(entry.image().into_owned())).ok_or(Fault::Rerun(Rerun::Contended))
+}
+
+/// Like [`Libraries::texts`], also with those that are not in memory.
+///
+/// # Errors
+/// As for [`text`].
+pub fn texts(access: &mut Access<'_>, libraries: &Libraries) -> Result<Vec<u8>, Fault> {
+    let texts = libraries.all().map(|library| text(access, libraries, library));
+    let texts = texts.collect::<Result<Vec<_>, _>>()?;
+    Ok(functions::write(texts.iter().map(|text| &**text)))
 }
 
 /// Writes a change of these libraries to the reserved key space of a store with so many shards.
+/// The libraries must not grow beyond `max_bytes`.
 ///
 /// # Errors
 /// Another client is changing them, the change is invalid, or the store refuses the write.
@@ -98,18 +142,19 @@ pub fn write(
     (space, shards): (u16, u16),
     libraries: &Libraries,
     change: &LibraryChange<'_>,
+    max_bytes: usize,
 ) -> Outcome {
     // The new value of each key; `None` deletes it.
     let mut values: BTreeMap<Vec<u8>, Option<&[u8]>> = BTreeMap::new();
     if libraries.is_packed {
-        values.extend(libraries.all().map(|it| (key_of(&it.name), Some(it.code.as_slice()))));
+        values.extend(libraries.all().map(|library| put(library)));
     }
     if matches!(change, LibraryChange::Clear | LibraryChange::Add { clear: true, .. }) {
         values.extend(libraries.all().map(|it| (key_of(&it.name), None)));
     }
     match change {
         LibraryChange::Add { libraries, .. } => {
-            values.extend(libraries.iter().map(|it| (key_of(&it.name), Some(it.code.as_slice()))));
+            values.extend(libraries.iter().map(put));
         }
         LibraryChange::Remove(name) => {
             values.insert(key_of(name), None);
@@ -124,7 +169,7 @@ pub fn write(
     if stored != libraries.version {
         return Err(Fault::Rerun(Rerun::Contended));
     }
-    libraries.check(change)?;
+    libraries.check(change, max_bytes)?;
     let (meta, version) = (string::meta(0), (libraries.version + 1).to_le_bytes());
     let mut ops = vec![Op::Put { key: version_key, meta, value: &version }];
     ops.extend(keys.iter().zip(values.values()).map(|(&key, value)| match value {
@@ -133,4 +178,10 @@ pub fn write(
     }));
     locked.write(&ops)?;
     Ok(())
+}
+
+/// The key of a library, and its value.
+fn put(library: &Library) -> (Vec<u8>, Option<&[u8]>) {
+    let code = library.code.as_deref().expect("a text stays in memory until it has its own key");
+    (key_of(&library.name), Some(code))
 }
