@@ -30,7 +30,7 @@ impl Memory {
         self.account.buffer_bytes()
     }
 
-    /// Waits until the worker may hold `bytes` in all. After an error, it backs off as from any other.
+    /// Waits until the worker may hold `bytes` in all. A denial is an error like any other.
     pub(super) fn reserve(&mut self, shared: &Shared, bytes: u64) -> Result<()> {
         let reserved =
             self.charge.reserve(&self.account, bytes, &|| shared.state.lock().is_stopping);

@@ -18,7 +18,7 @@ const MIN_BUFFER_BYTES: u64 = 1 << 20;
 const MAX_BUFFER_BYTES: u64 = 16 << 20;
 /// For this long, the buffers that were granted earlier may not have been filled yet.
 const FILL_TIME: Duration = Duration::from_secs(1);
-/// After this wait, a buffer may take half of the reserve, and is denied if even that is too little.
+/// After this wait, a buffer may take half of the reserve, and is denied if that is too little.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 

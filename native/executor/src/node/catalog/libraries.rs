@@ -108,7 +108,8 @@ pub fn check_copy(server: &Server, bytes: usize) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "they exceed the {} MiB that this node's memory budget allows; remove some with FUNCTION DELETE",
+        "they exceed the {} MiB that this node's memory budget allows; remove some with \
+         FUNCTION DELETE",
         max_bytes >> 20
     ))
 }

@@ -386,7 +386,7 @@ impl Translator {
         Ok(())
     }
 
-    /// Waits out an outage of the cloud tier or a lack of memory, which a new snapshot would meet too.
+    /// Waits out an outage of the cloud tier or a lack of memory, as a new snapshot would have to.
     fn send_whole(
         &mut self,
         name: NameRef<'_>,

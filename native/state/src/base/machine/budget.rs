@@ -73,7 +73,7 @@ pub fn warning(wanted: u64) -> Option<String> {
 }
 
 /// Keeps a store's index and requests within the memory of this machine or container, also while
-/// it opens. The budget must be [`capped`], so one above that memory means that there is swap space.
+/// it opens. The budget must be [`capped`], so one above that memory implies swap space.
 pub fn limit_index(options: &mut Options) {
     let limit = available_here().filter(|limit| options.max_memory <= *limit);
     options.available_memory = limit.map(|it| it.saturating_sub(runtime_here()).max(MIN));

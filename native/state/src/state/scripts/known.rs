@@ -13,8 +13,8 @@ use ferric_runtime::random::HashMap;
 
 use super::Script;
 
-/// Beyond this many scripts from EVAL, or the cache's memory, one that has not been used recently is evicted, as in Redis
-/// since 7.4. Scripts from SCRIPT LOAD stay.
+/// Beyond this many scripts from EVAL, or the cache's memory, one that has not been used recently is
+/// evicted, as in Redis since 7.4. Scripts from SCRIPT LOAD stay.
 const MAX_EVALUATED: usize = 500;
 
 /// Scripts by their digests.

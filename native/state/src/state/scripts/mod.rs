@@ -138,7 +138,7 @@ impl Scripts {
         }
     }
 
-    /// Returns the script with this text, and caches it if it fits. `keep` pins it against eviction.
+    /// The script with this text, which is cached if it fits. `keep` pins it against eviction.
     ///
     /// # Errors
     /// The error line: the script does not compile, or cannot be pinned because the cache is full.
