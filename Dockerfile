@@ -1,5 +1,6 @@
 # docker build --build-arg FERRIC_COMMIT="$(git rev-parse --short=8 HEAD)" -t ferricstore .
 # docs/operations/deployment.md says how to run it.
+# It uses no feature of BuildKit, because Docker Engine 20.10 builds without that by default.
 
 FROM docker.io/library/node:22-bookworm-slim AS node
 FROM docker.io/mambaorg/micromamba:2 AS micromamba
@@ -25,10 +26,10 @@ COPY . .
 # The commit that the server reports. The build context has no .git.
 ARG FERRIC_COMMIT
 # A release does without the dashboard if that cannot be built; an image does not.
-RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
-    scripts/package --directory /opt/ferricstore \
+RUN scripts/package --directory /opt/ferricstore \
     && test -f /opt/ferricstore/lib/ferricstore-*/priv/dashboard/app.js \
-    && chmod -R a+rX /opt/ferricstore
+    && chmod -R a+rX /opt/ferricstore \
+    && rm -rf target
 
 FROM docker.io/library/debian:bookworm-slim
 LABEL org.opencontainers.image.title=FerricStore \
@@ -38,7 +39,8 @@ LABEL org.opencontainers.image.title=FerricStore \
 RUN useradd --uid 10001 --user-group --no-log-init --home-dir /tmp --shell /usr/sbin/nologin ferricstore \
     && install -d -m 1777 -o ferricstore -g ferricstore /data /backups /secrets
 COPY --from=volumes /claim-volume /usr/local/libexec/
-COPY --chmod=755 deploy/image/ /usr/local/bin/
+COPY deploy/image/ /usr/local/bin/
+RUN chmod 755 /usr/local/bin/*
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /usr/share/doc/ca-certificates/copyright /usr/share/doc/ca-certificates/
 COPY --from=build /opt/ferricstore /opt/ferricstore
