@@ -154,7 +154,7 @@ defmodule FerricStore.MixProject do
       files:
         ~w(lib mix.exs cargo_compiler.exs README.md CHANGELOG.md LICENSE Cargo.toml Cargo.lock .cargo) ++
           ~w(native/README.md native/testing/README.md bench/README.md native/consensus/plain) ++
-          ~w(compilers) ++
+          ~w(compilers native/lua/build.rs) ++
           Enum.filter(@release_files, &File.exists?(Path.join(__DIR__, &1))) ++
           for(crate <- @crates, part <- ~w(src Cargo.toml), do: "native/#{crate}/#{part}")
     ]

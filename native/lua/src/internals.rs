@@ -1,7 +1,7 @@
 //! Reads facts from Lua's own structures that its C API does not give, or only at a high cost.
 //!
 //! The structures below are the leading fields of those of Lua 5.1.5, the last release of 5.1,
-//! which `mlua-sys` compiles into this crate. Nothing is written through them.
+//! which `build.rs` compiles into this crate. Nothing is written through them.
 
 use std::ffi::{c_int, c_uint, c_void};
 use std::slice;
@@ -201,6 +201,49 @@ mod tests {
     /// Runs `source`, and leaves its result on the stack.
     fn evaluate(state: &State, source: &str) {
         assert!(compile(state.stack(), source.as_bytes(), b"test") && state.call(0), "{source}");
+    }
+
+    /// The hash under which Lua has interned `text`.
+    fn hash_of(state: &State, text: &[u8]) -> c_uint {
+        state.stack().push_text(text);
+        // SAFETY: the value on top of the stack is a string.
+        let hash = unsafe {
+            let thread = state.stack().state().cast::<Thread>();
+            (*(*(*thread).top.sub(1)).payload.text).head._hash
+        };
+        state.stack().truncate(0);
+        hash
+    }
+
+    #[test]
+    fn every_byte_of_a_long_string_counts_in_its_hash() {
+        let state = State::new();
+        for len in (32..=130).chain([1_000, 4_099]) {
+            for filler in [0, b'x', 0xff] {
+                let mut text = vec![filler; len];
+                let unchanged = hash_of(&state, &text);
+                for at in 0..len {
+                    text[at] ^= 1;
+                    assert_ne!(hash_of(&state, &text), unchanged, "byte {at} of {len}");
+                    text[at] ^= 1;
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn payloads_that_differ_only_in_an_id_have_short_chains() {
+        const BUCKETS: usize = 4096;
+        let state = State::new();
+        for (before, after) in [(0, 900), (450, 450), (900, 20), (900, 0), (30, 0)] {
+            let mut chains = [0; BUCKETS];
+            for id in 1_000_000..1_000_000 + BUCKETS {
+                let payload = format!("{}{id}{}", "a".repeat(before), "b".repeat(after));
+                chains[hash_of(&state, payload.as_bytes()) as usize % BUCKETS] += 1;
+            }
+            let longest = chains.into_iter().max();
+            assert!(longest <= Some(10), "{longest:?} with the ID after {before} bytes");
+        }
     }
 
     #[test]
