@@ -302,9 +302,9 @@ impl ValueChange {
     /// Call after the write. Passes the key's new object to the engine, or lets that make one.
     #[inline]
     pub fn give_object(&self, locked: &mut Locked<'_, '_>, key: &Key<'_>) {
-        let ValueChange::Put { object, is_small_change, .. } = self else { return };
+        let ValueChange::Put { meta, image, object, is_small_change } = self else { return };
         if *is_small_change {
-            locked.note_small_change(key);
+            locked.note_small_change(key, meta.kind, image.len());
         } else if let Some(object) = object.as_deref().and_then(Object::snapshot) {
             locked.give_object(key, object);
         }
@@ -315,7 +315,12 @@ impl ValueChange {
     pub fn meta(entry: &Entry<'_>, meta: Meta, max_rewritten: usize) -> ValueChange {
         match entry.object.is_some() || entry.value.len() > max_rewritten {
             true => ValueChange::Patch { meta, delta: SmallVec::new() },
-            false => ValueChange::put_image(meta, entry.value.to_vec()),
+            // A short string stays a record: the change feed promises its value, and it is read
+            // without a lock.
+            false if meta.kind == Kind::String as u8 => {
+                ValueChange::put_image(meta, entry.value.to_vec())
+            }
+            false => ValueChange::put_changed(meta, entry.value.to_vec(), 0),
         }
     }
 

@@ -9,6 +9,10 @@ const CLASSES: usize = 2048;
 /// The bytes that a value may cost the log before it becomes an object.
 const MAX_WRITTEN_BYTES: usize = 8 << 10;
 
+/// The change of another key of the class lowers a count by its bytes divided by this, and takes its
+/// place at zero. So a few keys that take turns become objects one after another.
+const DISPLACEMENT_DIVISOR: usize = 4;
+
 /// A mistake in any field only makes a value an object sooner or later.
 #[derive(Clone, Copy, Default)]
 struct Count {
@@ -18,7 +22,7 @@ struct Count {
     bytes: u32,
 }
 
-/// The bytes written for the last changed key of each hash class. Allocated on first use.
+/// The bytes written for one key of each hash class. Allocated on first use.
 #[derive(Default)]
 pub(crate) struct Rewrites(Vec<Count>);
 
@@ -30,6 +34,11 @@ impl Rewrites {
         let address = address as u32;
         if count.address == address {
             // An update in place has cost the log nothing.
+            return false;
+        }
+        let displaced = (len / DISPLACEMENT_DIVISOR) as u32;
+        if count.hash != hash && count.bytes > displaced {
+            count.bytes -= displaced;
             return false;
         }
         let bytes = len + if count.hash == hash { count.bytes as usize } else { 0 };
@@ -51,6 +60,7 @@ mod tests {
         };
         assert_eq!(first_due(|n| (7, 4096 * n)), Some(9));
         assert_eq!(first_due(|_| (7, 4096)), None);
-        assert_eq!(first_due(|n| (n % 2 * CLASSES as u32, 4096 * n)), None);
+        assert_eq!(first_due(|n| (n % 2 * CLASSES as u32, 4096 * n)), Some(21));
+        assert_eq!(first_due(|n| (n % 8 * CLASSES as u32, 4096 * n)), None);
     }
 }

@@ -190,6 +190,7 @@ pub struct Access<'e> {
     tends: bool,
     /// Values that the running command has made too large for their root records.
     spills: Vec<Due>,
+    often_changed: Vec<plain::OftenChanged>,
     /// The page that was last read from disk, bypassing the cache.
     loaded_page: Option<LoadedPage>,
     /// See [`Access::list_durable_keys`].
@@ -235,6 +236,7 @@ impl<'e> Access<'e> {
             commits: false,
             tends: false,
             spills: Vec::new(),
+            often_changed: Vec::new(),
             loaded_page: None,
             durable_keys: None,
             tier: Tier::Write,

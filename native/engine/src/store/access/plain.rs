@@ -7,6 +7,7 @@ use crate::format::error::{ReadError, WriteError};
 use crate::format::record::delta::Member;
 use crate::keyspace::chains::{Chain, Records};
 use crate::keyspace::missing::Part;
+use crate::keyspace::shard::Scope;
 
 /// A value up to this length that is no object is put again when its contents change.
 pub const MAX_REWRITTEN: usize = 4 << 10;
@@ -23,6 +24,16 @@ const MAX_REWRITTEN_WHEN_CROWDED: usize = 16 << 10;
 const CROWDED_DIVISOR: u64 = 4;
 /// A collection up to this length that is in memory is decoded when its metadata changes.
 const MAX_DECODED_FOR_META: usize = 16 << 10;
+/// The values that become objects after one transaction. Others do after a later one.
+const MAX_OFTEN_CHANGED: usize = 64;
+
+/// A short value that is to become an object when the open transaction has committed.
+pub(super) struct OftenChanged {
+    space: u16,
+    shard: u16,
+    name: Box<[u8]>,
+    kind: u8,
+}
 
 /// Whether a delta would cost the log much less than putting the value again.
 #[inline]
@@ -46,25 +57,65 @@ impl Locked<'_, '_> {
         self.access.max_rewritten_for_meta()
     }
 
-    /// Notes that the key's value has just been put for a [small change](is_small_change). If that
-    /// happens often, the value becomes an object, and takes deltas until it is evicted.
-    pub fn note_small_change(&mut self, key: &Key<'_>) {
-        if self.access.is_in_transaction() {
+    /// Notes that the key's value, of this kind and `len` bytes, has just been put for a
+    /// [small change](is_small_change). If that happens often, the value becomes an object, and
+    /// takes deltas until it is evicted.
+    pub fn note_small_change(&mut self, key: &Key<'_>, kind: u8, len: usize) {
+        if len > MAX_REWRITTEN {
             return;
         }
-        let Ok(Some(found)) = self.locate(key) else { return };
-        let Location::Record(record) = found.value else { return };
-        let len = record.header().value_len as usize;
-        let (Access { core, .. }, shard) = self.parts(key);
+        let is_pending = self.access.is_in_transaction();
+        let address = if is_pending {
+            // The record is yet to be written. Further ones in the open frame usually replace it.
+            self.access.core.log.submitted()
+        } else {
+            let Ok(Some(found)) = self.locate(key) else { return };
+            found.slot.address()
+        };
+        let (access, shard) = self.parts(key);
+        if !shard.rewrites.count(key.hash, address, len) {
+            return;
+        }
+        if !is_pending {
+            self.decode_short(key, kind);
+        } else if access.often_changed.len() < MAX_OFTEN_CHANGED {
+            let Key { space, shard, bytes, .. } = *key;
+            access.often_changed.push(OftenChanged { space, shard, name: bytes.into(), kind });
+        }
+    }
+
+    /// Makes objects of the values for which a transaction has found that due, after its commit.
+    #[inline]
+    pub(super) fn decode_often_changed(&mut self) {
+        while let Some(OftenChanged { space, shard, name, kind }) = self.access.often_changed.pop()
+        {
+            let key = self.key(space, shard, &name);
+            // The note may be from a transaction that was rolled back.
+            let locked = self.shards.iter().find(|(number, _)| *number == shard);
+            if locked.is_some_and(|(_, shard)| !shard.has_reserved(Scope::Keys(&[key.hash]))) {
+                self.decode_short(&key, kind);
+            }
+        }
+    }
+
+    /// Makes an object of the key's value if that is still a short record of this kind.
+    #[cold]
+    fn decode_short(&mut self, key: &Key<'_>, kind: u8) {
+        let core = self.access.core;
+        // The command must not appear to wait for a key that this finds cold.
+        let missing = std::mem::take(&mut self.access.missing);
         // Deltas stay live until the next base, whereas compaction frees a replaced record.
-        if len <= MAX_REWRITTEN
-            && shard.rewrites.count(key.hash, found.slot.address(), len)
+        if let Ok(Some(found)) = self.locate(key)
+            && let Location::Record(record) = found.value
+            && found.meta.kind == kind
+            && record.header().value_len as usize <= MAX_REWRITTEN
             && core.collections.objects().has_space()
             && !core.log.admission.is_tight()
         {
             // The write has succeeded. The next use of the value would meet the same error.
             let _ = self.decode(key, found);
         }
+        self.access.missing = missing;
     }
 
     /// Whether the entry's metadata should be changed with an empty delta.

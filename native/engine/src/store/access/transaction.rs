@@ -575,6 +575,7 @@ impl<'e> Access<'e> {
         // Dropping `locked` may write changes back, which waits for reservations.
         drop(reserved);
         drop(held);
+        locked.decode_often_changed();
         for (space, bytes) in &claimed {
             let shard = locked.access.core.shard_of(bytes);
             let key = locked.access.key(*space, shard, bytes);

@@ -52,6 +52,42 @@ fn a_short_value_that_changes_often_logs_its_changes_and_counts_as_one_record() 
 }
 
 #[test]
+fn transactions_scripts_and_new_expiries_log_their_changes_too() {
+    let short_list = format!("RPUSH k{}", " event-of-15-bytes".repeat(50));
+    sim::run(1, || {
+        for (create, change) in [
+            (&*short_list, "MULTI;LPUSH k event-number-#;LTRIM k 0 49;EXEC"),
+            ("HSET k long @", "EVAL redis.call('HSET','k','short',ARGV[1]) 1 k #"),
+            ("HSET k long @", "EXPIREAT k 9000000#"),
+            ("HSET k long @", "MULTI;HSET k seen #;EXPIREAT k 9000000#;EXEC"),
+        ] {
+            let changes = (100..100 + CHANGES).map(|n| change.replace('#', &n.to_string()));
+            let mut store = store_with(create);
+            let before = store.stats().record_bytes;
+            changes.for_each(|change| run_all(&mut store, &change));
+            let each = (store.stats().record_bytes - before) / CHANGES;
+            assert!(each < 250, "{change}: {each} bytes");
+            for command in ["DEBUG DIGEST", "EXPIRETIME k"] {
+                assert_eq!(store.crashed(0).run(command), store.run(command), "{change}");
+            }
+        }
+    });
+}
+
+#[test]
+fn a_short_string_never_becomes_an_object() {
+    sim::run(1, || {
+        let mut store = store_with("SET session @");
+        for n in 100..100 + CHANGES {
+            // It takes the place of a hash that is about to become one.
+            run_all(&mut store, "MULTI;DEL k;HSET k long @;HSET k short 1;SET k @;EXEC");
+            run_all(&mut store, &format!("EXPIREAT session 9000000{n}"));
+            assert_eq!(store.stats().objects, 0);
+        }
+    });
+}
+
+#[test]
 fn a_value_stays_a_record_if_it_is_tiny_or_its_changes_are_few_or_large() {
     sim::run(1, || {
         let mut store = store_with("RPUSH few @;RPUSH few a;RPUSH few b;RPUSH few c");
