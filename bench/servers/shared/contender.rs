@@ -123,9 +123,7 @@ impl Contender {
 
     /// Bytes that it has sent to the disk.
     pub fn written_bytes(&self) -> Result<u64, Failure> {
-        let counters = fs::read_to_string(format!("/proc/{}/io", self.pid()))?;
-        let line = counters.lines().find_map(|line| line.strip_prefix("write_bytes: "));
-        Ok(line.ok_or("the kernel does not count written bytes")?.parse()?)
+        Ok(crate::written_bytes(self.pid())?)
     }
 
     /// Stops FerricStore cleanly, and starts it again.

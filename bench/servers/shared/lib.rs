@@ -19,6 +19,14 @@ pub fn peers(options: &Options, durability: Durability) -> Vec<Settings> {
     options.text("peers").unwrap_or("redis-server").split(',').map(settings).collect()
 }
 
+/// Bytes that a process has sent to the disk.
+pub fn written_bytes(pid: u32) -> io::Result<u64> {
+    let counters = std::fs::read_to_string(format!("/proc/{pid}/io"))?;
+    let line = counters.lines().find_map(|line| line.strip_prefix("write_bytes: "));
+    let bytes = line.and_then(|line| line.parse().ok());
+    bytes.ok_or_else(|| io::Error::other("the kernel does not count written bytes"))
+}
+
 /// Whether the comma-separated `option` lists `item`, or is absent.
 pub fn is_selected(options: &Options, option: &str, item: &str) -> bool {
     options.text(option).is_none_or(|list| list.split(',').any(|listed| listed == item))

@@ -2,10 +2,13 @@
 //! options; see bench/README.md.
 
 mod commands;
+mod patterns;
 mod phase;
 
 use std::process::ExitCode;
+use std::time::Duration;
 
+use ferric_bench_servers::is_selected;
 use ferric_bench_servers::workloads::{Line, WORKLOADS, Workload, replay};
 use ferric_harness::client::Client;
 use ferric_harness::contest::{self, Contestants};
@@ -79,6 +82,12 @@ fn run() -> Result<(), Failure> {
         runs: options.number("runs")?.unwrap_or(3).max(1),
         seconds: options.number("seconds")?.unwrap_or(1).max(1) as f64,
     };
+    let has_other_mode =
+        measurement.replay || options.has("port") || options.text("durability") == Some("quorum");
+    let names = options.text("replay").or(options.text("only")).unwrap_or_default();
+    if has_other_mode && names.split(',').any(|name| name == patterns::NAME) {
+        return Err("the patterns cannot run with --replay, --port or --durability quorum".into());
+    }
     if let Some(port) = options.number("port")? {
         return measurement.on_running_server(u16::try_from(port)?);
     }
@@ -93,11 +102,15 @@ fn run() -> Result<(), Failure> {
     ));
     let durability = options.text("durability");
     for (name, title, ours, theirs) in CONTESTS {
-        if durability.is_none_or(|wanted| wanted == name) {
+        if durability.is_none_or(|wanted| wanted == name) && !measurement.workloads.is_empty() {
             let servers = Contestants::start(&options, ours, theirs)?;
             report.section(title);
             measurement.compare(&servers, &mut report)?;
         }
+    }
+    if !has_other_mode && is_selected(&options, "only", patterns::NAME) {
+        let duration = Duration::from_secs_f64(measurement.seconds);
+        patterns::compare(&options, measurement.runs, duration, &mut report)?;
     }
     report.publish(options.text("out"))?;
     Ok(())
@@ -109,10 +122,10 @@ fn chosen(names: Option<&str>) -> Result<Vec<&'static Workload>, String> {
     let find = |name: &str| {
         WORKLOADS.iter().find(|workload| workload.name == name).ok_or_else(|| {
             let known: Vec<_> = WORKLOADS.iter().map(|workload| workload.name).collect();
-            format!("there is no workload '{name}', but {}", known.join(", "))
+            format!("there is no workload '{name}', but {}, {}", known.join(", "), patterns::NAME)
         })
     };
-    names.split(',').map(find).collect()
+    names.split(',').filter(|name| *name != patterns::NAME).map(find).collect()
 }
 
 impl Measurement {
