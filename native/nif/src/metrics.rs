@@ -2,6 +2,7 @@
 
 use ferric_engine::Durability;
 use ferric_server::archive::archive_status;
+use ferric_server::memory_use::MemoryUse;
 use ferric_server::metrics::{METRICS, Reader, Sources};
 use ferric_server::replicaof::{Field, migration_status};
 use ferric_server::statistics::CommandStats;
@@ -114,7 +115,8 @@ fn stats<'a>(env: Env<'a>, store: ResourceArc<Store>) -> NifResult<Term<'a>> {
         latency: server.stats().latency().into_iter().map(|(us, n)| (bound(us), n)).collect(),
         migration: migration.map(|(name, value)| (name, field(env, value))).collect(),
     };
-    let sources = Sources { server: &server, stats: &stats };
+    let memory = MemoryUse::of(&server, &stats);
+    let sources = Sources { server: &server, stats: &stats, memory: &memory };
     METRICS.iter().try_fold(map.encode(env), |map, metric| {
         let value = match metric.reader {
             Reader::Integer(read) => read(&sources).encode(env),

@@ -29,7 +29,9 @@ pub use features::{archive, tokens, versions};
 pub use node::buffers::{charge_bodies, charge_collected};
 pub use node::server::Server;
 pub use node::session::Session;
-pub use node::{catalog, context, disconnect, discovery, gate, metrics, opening, server, session};
+pub use node::{
+    catalog, context, disconnect, discovery, gate, memory_use, metrics, opening, server, session,
+};
 pub use startup::dry_run::DryRun;
 pub use startup::{begin_leading, open};
 pub use state::groups::violations::ViolationReport;

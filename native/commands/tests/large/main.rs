@@ -12,6 +12,7 @@ mod resident;
 #[path = "../data/store.rs"]
 #[allow(dead_code, reason = "shared with another test program")]
 mod store;
+mod surroundings;
 
 use ferric_test_support::Receive;
 use std::sync::mpsc;

@@ -75,7 +75,7 @@ impl Engine {
             stats.names_fetched += shard.names.inserted();
             stats.index_bytes += shard.names.bytes();
             stats.cache_evictions += cache.evictions;
-            for space in &shard.spaces {
+            for space in shard.used_spaces.iter().map(|number| &shard.spaces[number]) {
                 stats.keys += if is_hidden(space.id) { 0 } else { space.index.len() };
                 stats.page_records += if space.id == PAGES { space.index.len() } else { 0 };
                 stats.expires += space.ends.given;

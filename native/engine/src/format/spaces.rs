@@ -39,7 +39,10 @@ impl SpaceTable {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        std::iter::once(&self.next).chain(&self.ids).flat_map(|n| n.to_le_bytes()).collect()
+        let mut numbers = Vec::with_capacity(1 + self.ids.len());
+        numbers.push(self.next.to_le_bytes());
+        numbers.extend(self.ids.iter().map(|id| id.to_le_bytes()));
+        numbers.into_flattened()
     }
 
     /// Decodes a table; `None` if it is invalid.

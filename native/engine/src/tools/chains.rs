@@ -248,6 +248,7 @@ impl Copy<'_> {
         let len = newest.size_bound() / 2;
         let slot = Slot::new(hash, address.address(), len, self.end, now_s);
         let shard = &mut *core.keyspace.shards()[0].write();
+        shard.used_spaces.set(usize::from(self.space), true);
         let space = &mut shard.spaces[usize::from(self.space)];
         space.index.insert(slot);
         space.chains.add_unresolved();

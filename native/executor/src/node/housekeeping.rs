@@ -65,6 +65,7 @@ impl Server {
         let limits = config.output_limits();
         let clients = self.clients().list();
         charge_all(self, &clients);
+        self.clients().sample(&clients);
         let account = self.engine().account();
         let ceiling = usize::try_from(account.ceiling()).unwrap_or(usize::MAX);
         let is_exhausted = account.bytes(Purpose::Clients) > account.ceiling();

@@ -25,12 +25,13 @@ pub struct MemoryUse {
     pub peak: u64,
     /// The part of `used` that is not index.
     pub dataset: u64,
-    /// Buffers of all clients.
+    /// Buffers of all clients. Small changes and messages count within a second.
     pub clients: u64,
     /// Cached scripts, function libraries and their interpreters.
     pub scripts: u64,
     /// The archive, the cloud tier, replicas and exports.
     pub background: u64,
+    /// See [`Platform::resident_memory`].
     pub process: Memory,
     /// The runtime's own memory, and the buffers that wait to be reused.
     pub runtime: u64,
@@ -43,18 +44,14 @@ impl MemoryUse {
     pub fn of(server: &Server, stats: &Stats) -> MemoryUse {
         let (used, peak) = server.note_used_memory(stats);
         let index = stats.data_bytes - stats.dataset_bytes();
-        let clients = server
-            .clients()
-            .list()
-            .iter()
-            .map(|client| (client.memory() + client.body_bytes.load(Relaxed)) as u64)
-            .sum();
+        let account = server.engine().account();
+        let messages = server.clients().counts.message_bytes.load(Relaxed);
+        let clients = account.bytes(Purpose::Clients) + messages as u64;
         let scripts = server.node.scripts.memory_bytes() as u64;
-        let process = Os::memory();
+        let process = Os::resident_memory();
         let runtime = RUNTIME.get().copied().unwrap_or(0);
         // Mapped files are not anonymous memory.
         let store = stats.memory_bytes() - stats.mapped_bytes + server.search().memory().bytes();
-        let account = server.engine().account();
         let work = account.work_bytes().saturating_sub(account.bytes(Purpose::Reserved));
         let pooled = ferric_resp::pool::bytes() as u64;
         let background = account.bytes(Purpose::Transfers)

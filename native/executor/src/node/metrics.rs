@@ -99,7 +99,7 @@ pub const METRICS: &[Metric] = &[
     gauge("client_bytes", "Memory of clients' buffers and cached scripts, within the budget.",
         |s| s.account().bytes(Purpose::Clients) + s.account().bytes(Purpose::Idle)),
     gauge("unexplained_bytes", "Resident memory that neither the runtime nor the budget explains.",
-        |s| MemoryUse::of(s.server, s.stats).lost),
+        |s| s.memory.lost),
     counter("memory_waits", "Commands that started again after waiting for memory.",
         |s| s.account().waits()),
     counter("memory_refusals", "Requests that were refused because they did not fit in memory.",
@@ -230,6 +230,8 @@ pub struct Sources<'a> {
     pub server: &'a Server,
     /// The engine's statistics, which are collected once because that locks every shard.
     pub stats: &'a Stats,
+    /// The memory figures that follow from those statistics.
+    pub memory: &'a MemoryUse,
 }
 
 impl Sources<'_> {

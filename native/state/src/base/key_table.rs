@@ -1,6 +1,8 @@
 //! A table by database and key that every write consults. Unrelated keys seldom share a lock, and
 //! most take none.
 
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
 use ferric_runtime::random::HashMap;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -11,18 +13,27 @@ const STRIPES: usize = 256;
 /// The entries of one stripe, for each database that has any.
 type Databases<V> = Vec<(u16, HashMap<Box<[u8]>, V>)>;
 
-pub struct KeyTable<V>(Box<[Sparse<Databases<V>>]>);
+pub struct KeyTable<V> {
+    stripes: Box<[Sparse<Databases<V>>]>,
+    key_count: AtomicUsize,
+}
 
 impl<V> Default for KeyTable<V> {
     fn default() -> KeyTable<V> {
-        KeyTable((0..STRIPES).map(|_| Sparse::default()).collect())
+        let stripes = (0..STRIPES).map(|_| Sparse::default()).collect();
+        KeyTable { stripes, key_count: AtomicUsize::new(0) }
     }
 }
 
 impl<V: Default> KeyTable<V> {
     #[inline]
     fn stripe(&self, key: &[u8]) -> &Sparse<Databases<V>> {
-        &self.0[xxh3_64(key) as usize % STRIPES]
+        &self.stripes[xxh3_64(key) as usize % STRIPES]
+    }
+
+    /// The number of entries.
+    pub fn key_count(&self) -> usize {
+        self.key_count.load(Relaxed)
     }
 
     /// Reads a key's entry, if it has one.
@@ -38,7 +49,10 @@ impl<V: Default> KeyTable<V> {
                 databases.push((db, HashMap::default()));
                 databases.len() - 1
             });
-            change(databases[at].1.entry(key.into()).or_default());
+            change(databases[at].1.entry(key.into()).or_insert_with(|| {
+                self.key_count.fetch_add(1, Relaxed);
+                V::default()
+            }));
         });
     }
 
@@ -50,14 +64,15 @@ impl<V: Default> KeyTable<V> {
             match keys.get_mut(key).map(keep) {
                 Some(false) if keys.len() == 1 => drop(databases.swap_remove(at)),
                 Some(false) => drop(keys.remove(key)),
-                Some(true) | None => {}
+                Some(true) | None => return,
             }
+            self.key_count.fetch_sub(1, Relaxed);
         });
     }
 
     /// Visits all entries, with one stripe locked at a time.
     pub fn for_each(&self, mut visit: impl FnMut(u16, &[u8], &V)) {
-        for databases in self.0.iter().filter_map(|stripe| stripe.read()) {
+        for databases in self.stripes.iter().filter_map(|stripe| stripe.read()) {
             for (db, keys) in databases.iter() {
                 keys.iter().for_each(|(key, entry)| visit(*db, key, entry));
             }

@@ -330,7 +330,7 @@ static MEMORY: &[Command] = &[
     Command {
         name: "stats",
         summary: "Figures about memory.",
-        complexity: "O(N) with N connections",
+        complexity: "O(1)",
         of_server: true,
         long: true,
         ..OF_MEMORY

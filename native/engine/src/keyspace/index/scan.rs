@@ -188,6 +188,31 @@ impl Index {
         (0, used)
     }
 
+    /// Whether [`Index::scan_range`] can continue at this cursor.
+    pub(crate) fn begins_range(cursor: u64) -> bool {
+        Cursor::decode(cursor).step == 0
+    }
+
+    /// [`Index::scan`] of the whole range that begins at `cursor`, which is at most a table. That
+    /// takes its slots in the order of memory, at a fraction of the cost of steps.
+    pub(crate) fn scan_range(&self, cursor: u64, mut visit: impl FnMut(Slot)) -> (u64, usize) {
+        let Some(directory) = self.directory() else { return (0, 0) };
+        let mut at = Cursor::decode(cursor);
+        at.depth = at.depth.max(self.table_with(directory, at.start).depth().min(MAX_DEPTH));
+        let hashes = at.start..at.end();
+        let mut used = 0;
+        for table in self.tables_of(directory, at) {
+            for slot in table.entries() {
+                used += 1;
+                if hashes.contains(&slot.hash().into()) {
+                    visit(slot);
+                }
+            }
+        }
+        let next = at.next_range();
+        (if next.start < END { next.encode() } else { 0 }, used)
+    }
+
     /// Visits the entries of a window, and returns how much of the budget that used.
     pub(crate) fn scan_window(&self, window: Window, mut visit: impl FnMut(Slot)) -> usize {
         let Some(directory) = self.directory() else { return 0 };
@@ -262,6 +287,23 @@ mod tests {
             }
             let missed = (0..counts[smallest]).find(|&n| !seen.contains(&slot(n).address()));
             assert_eq!(missed, None, "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn ranges_visit_each_entry_once_while_the_index_changes_its_shape() {
+        let shapes = [9_000, 20_000, 3_000].map(index_of);
+        for first in 0..shapes.len() {
+            let mut seen = HashSet::default();
+            let mut cursor = 0;
+            for index in shapes.iter().cycle().skip(first) {
+                assert!(Index::begins_range(cursor));
+                (cursor, _) = index.scan_range(cursor, |slot| assert!(seen.insert(slot.address())));
+                if cursor == 0 {
+                    break;
+                }
+            }
+            assert!((0..3_000).all(|n| seen.contains(&slot(n).address())));
         }
     }
 

@@ -8,6 +8,7 @@ mod names;
 mod reservation;
 mod rewrites;
 mod unsettled;
+mod used_spaces;
 mod uses;
 mod view;
 
@@ -35,6 +36,7 @@ pub(crate) use reservation::{KeyHashes, Parts, Reserved, Scope};
 use rewrites::Rewrites;
 pub(crate) use unsettled::Hidden;
 pub use unsettled::Promise;
+use used_spaces::UsedSpaces;
 pub(crate) use uses::UseWatch;
 use uses::Uses;
 pub(crate) use view::{NO_BATCH, View};
@@ -135,6 +137,8 @@ impl ExpiryCounts {
 /// The state that a shard's lock protects.
 pub(crate) struct Shard {
     pub spaces: Vec<Space>,
+    /// The spaces outside this set are empty, and their indexes take no memory.
+    pub used_spaces: UsedSpaces,
     /// The state that lock-free readers see.
     pub view: Arc<View>,
     /// The bytes of each segment that the shard's entries keep live.
@@ -153,6 +157,7 @@ impl Shard {
     pub(crate) fn new(shift: u32, cache: Cache) -> Shard {
         Shard {
             spaces: Vec::new(),
+            used_spaces: UsedSpaces::default(),
             view: Arc::new(View::new(0)),
             live: Live::new(shift),
             cache,

@@ -135,6 +135,7 @@ fn with_spaces(
     for &id in ids {
         let mut space = Space::new(id, deferred_free, heap);
         if let Some(index) = parts.remove(&id) {
+            shard.used_spaces.set(shard.spaces.len(), index.bytes() > 0);
             space.index = index;
         }
         for slot in (0..space.index.tables()).flat_map(|table| space.index.entries(table)) {

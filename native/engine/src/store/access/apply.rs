@@ -168,7 +168,7 @@ impl Access<'_> {
         let shards = self.without_timeout(|access| access.take_shards(&numbers));
         let Ok(shards) = shards else { return Err(ApplyError::ShardsNotLocked) };
         let mut locked = Locked { access: self, shards };
-        let before: Vec<u32> = locked.shards[0].1.spaces.iter().map(|space| space.id).collect();
+        let before = locked.generations();
         let (plan, ids) =
             Arrangement::leading_to(&before, &table).ok_or(ApplyError::TooManySpaces)?;
         let arranging = Arranging::entered(&plan, ids, table);

@@ -1,5 +1,7 @@
 //! Operations on whole key spaces: counting, scanning, random keys, flush and swap.
 
+use std::collections::BTreeSet;
+
 use ferric_runtime::sim::probe::is_broken;
 
 use super::cursor::Cursor;
@@ -11,13 +13,15 @@ use crate::format::error::{Contended, ReadError, WriteError};
 use crate::format::meta::{End, Meta};
 use crate::format::record::in_memory::RecordRef;
 use crate::keyspace::chains::Chain;
-use crate::keyspace::index::{Slot, Window};
+use crate::keyspace::index::{Index, Slot, Window};
 use crate::keyspace::missing::Part;
 use crate::keyspace::shard::{Listed, Name, Shard, Space};
 use crate::keyspace::working_set::WorkingSet;
 
 /// Entries visited under one hold of a shard's lock.
 const SCAN_CHUNK: usize = 256;
+/// Keys that a listing visits before it reports those that are not in memory.
+const KEYS_PER_STEP: usize = 1024;
 /// Fetches that a blocking scan makes for one chunk. Its values may take several, and its keys may
 /// change meanwhile.
 const MAX_CHUNK_FETCHES: u32 = 100;
@@ -29,6 +33,8 @@ const RANDOM_TRIES: u32 = 1000;
 struct ScanTarget {
     space: u16,
     part: Part,
+    /// The scan goes on to the end, so a chunk may be a whole table of the index.
+    is_complete: bool,
 }
 
 /// The entries of a shard that a chunk of a scan visits.
@@ -40,6 +46,8 @@ enum Span {
         budget: usize,
     },
     Window(Window),
+    /// The whole range of hashes that begins at an index cursor.
+    Range(u64),
 }
 
 /// The result of scanning one chunk.
@@ -119,6 +127,28 @@ impl Access<'_> {
         if of.emptied { Ok(0) } else { self.sum(of.space, |space| space.index.len()) }
     }
 
+    /// The caller's spaces that may have keys, ascending. The others cost it nothing.
+    pub fn used_spaces(&mut self) -> Vec<u16> {
+        // A transaction that has not locked all shards is run again.
+        self.without_timeout(Access::try_used_spaces).unwrap_or_default()
+    }
+
+    fn try_used_spaces(&mut self) -> Result<Vec<u16>, Contended> {
+        let mut used = BTreeSet::new();
+        for number in self.every_shard() {
+            let shard = self.hold(number)?;
+            // There are at most 2^16.
+            used.extend(shard.used_spaces.iter().map(|space| space as u16));
+            self.release_held(shard);
+        }
+        if let Some(transaction) = &self.transaction {
+            used.extend(transaction.pending.all().map(|change| change.space));
+            // Swaps only permute these.
+            used.extend(transaction.arrangement.iter().flat_map(Arrangement::moved));
+        }
+        Ok(used.range(..self.core.reserved_space()).copied().collect())
+    }
+
     /// True when the space has no keys.
     pub fn is_empty(&mut self, space: u16) -> bool {
         self.len(space) == 0
@@ -155,7 +185,12 @@ impl Access<'_> {
         budget: usize,
         visit: &mut dyn FnMut(&[u8], Entry<'_>),
     ) -> Result<u64, ReadError> {
-        self.scan_for(ScanTarget { space, part: Part::Value }, cursor, budget, visit)
+        self.scan_for(
+            ScanTarget { space, part: Part::Value, is_complete: false },
+            cursor,
+            budget,
+            visit,
+        )
     }
 
     /// [`Access::scan`] for keys and metadata only: no value is read from disk.
@@ -169,18 +204,34 @@ impl Access<'_> {
         budget: usize,
         visit: &mut dyn FnMut(&[u8], Meta),
     ) -> Result<u64, ReadError> {
-        let scanned = ScanTarget { space, part: Part::Name };
+        let scanned = ScanTarget { space, part: Part::Name, is_complete: false };
         self.scan_for(scanned, cursor, budget, &mut |key, entry| visit(key, entry.meta))
+    }
+
+    /// [`Access::scan_names`] from the beginning to the end.
+    pub(super) fn scan_all_names(
+        &mut self,
+        space: u16,
+        visit: &mut dyn FnMut(&[u8], Entry<'_>),
+    ) -> Result<(), ReadError> {
+        let scanned = ScanTarget { space, part: Part::Name, is_complete: true };
+        let mut cursor = 0;
+        loop {
+            cursor = self.scan_for(scanned, cursor, KEYS_PER_STEP, visit)?;
+            if cursor == 0 {
+                return Ok(());
+            }
+        }
     }
 
     fn scan_for(
         &mut self,
-        ScanTarget { space, part }: ScanTarget,
+        scanned: ScanTarget,
         cursor: u64,
         budget: usize,
         visit: &mut dyn FnMut(&[u8], Entry<'_>),
     ) -> Result<u64, ReadError> {
-        let pending = self.pending_of(space);
+        let pending = self.pending_of(scanned.space);
         if cursor == 0 {
             self.visit_pending(pending.space, visit);
         }
@@ -188,7 +239,7 @@ impl Access<'_> {
             return Ok(0);
         }
         let seen = self.pending_keys(pending.space);
-        let scanned = ScanTarget { space: pending.space, part };
+        let scanned = ScanTarget { space: pending.space, ..scanned };
         if seen.is_empty() {
             return self.scan_stored(scanned, cursor, budget, visit);
         }
@@ -213,11 +264,15 @@ impl Access<'_> {
         // Continues past a cold chunk, so that all data for this call is fetched at once.
         while let Some(at) = next.filter(|_| left > 0 && !(is_cold && self.is_fetch_full())) {
             let (at, budget) = (at.adapt(shards), left.min(SCAN_CHUNK));
-            let chunk = if at.count == shards {
+            let chunk = if at.count != shards {
+                self.scan_overlapping(scanned, at, budget, visit)?
+            } else if scanned.is_complete
+                && let Some(chunk) = self.scan_range(scanned, at, visit)?
+            {
+                chunk
+            } else {
                 let span = Span::From { position: at.position, budget };
                 self.scan_chunk(scanned, (at.number, span), visit)?
-            } else {
-                self.scan_overlapping(scanned, at, budget, visit)?
             };
             is_cold |= chunk.is_cold;
             next = at.advance(chunk.next);
@@ -228,6 +283,25 @@ impl Access<'_> {
         }
         self.depend_on_listing();
         Ok(next.map_or(0, Cursor::encode))
+    }
+
+    /// Visits a whole range of hashes, if one begins at the cursor and none of its keys has to be
+    /// awaited. Otherwise it visits nothing, because smaller chunks need less memory for that.
+    fn scan_range(
+        &mut self,
+        scanned: ScanTarget,
+        at: Cursor,
+        visit: &mut dyn FnMut(&[u8], Entry<'_>),
+    ) -> Result<Option<Chunk>, ReadError> {
+        if !Index::begins_range(at.position) {
+            return Ok(None);
+        }
+        let shard = self.hold(at.number)?;
+        let missing = std::mem::take(&mut self.missing);
+        let outcome = self.chunk_of(&shard, scanned, (at.number, Span::Range(at.position)), visit);
+        self.missing = missing;
+        self.release_held(shard);
+        Ok(Some(outcome?).filter(|chunk| !chunk.is_cold && chunk.held.is_none()))
     }
 
     /// Visits a chunk of a part that is not one of this store's shards.
@@ -287,7 +361,7 @@ impl Access<'_> {
     fn chunk_of(
         &mut self,
         shard: &Shard,
-        ScanTarget { space, part }: ScanTarget,
+        ScanTarget { space, part, .. }: ScanTarget,
         (number, span): (u16, Span),
         visit: &mut dyn FnMut(&[u8], Entry<'_>),
     ) -> Result<Chunk, ReadError> {
@@ -295,6 +369,7 @@ impl Access<'_> {
             // The last step may exceed the budget.
             Span::From { budget, .. } => budget + 8,
             Span::Window(_) => 0,
+            Span::Range(_) => KEYS_PER_STEP,
         });
         let (mut outcome, mut is_cold) = (Ok(()), false);
         let unstored = self.unstored_keys(number, &shard.spaces[usize::from(space)])?;
@@ -317,6 +392,7 @@ impl Access<'_> {
         let (next, used) = match span {
             Span::From { position, budget } => index.scan(position, budget, note),
             Span::Window(window) => (window.next(), index.scan_window(window, note)),
+            Span::Range(position) => index.scan_range(position, note),
         };
         outcome?;
         self.catch_up_for_listing(|| found.iter().any(|(slot, _)| slot.expiry_s() != 0));
@@ -562,12 +638,15 @@ impl Access<'_> {
             transaction.arrange(core, emptied, swapped);
             return Ok(());
         }
-        let has_keys = |space: usize| {
-            locked.shards.iter().any(|(_, shard)| shard.spaces[space].index.len() > 0)
-        };
-        let mut plan = Arrangement::of(locked.access.core.keyspace.spaces().count);
+        let mut plan = Arrangement::of(core.keyspace.spaces().count);
+        let mut with_keys = vec![false; plan.emptied.len()];
+        for (_, shard) in &locked.shards {
+            for space in shard.used_spaces.iter() {
+                with_keys[space] |= shard.spaces[space].index.len() > 0;
+            }
+        }
         for space in emptied.iter().copied().map(usize::from) {
-            plan.emptied[space] = has_keys(space);
+            plan.emptied[space] = with_keys[space];
         }
         if let Some((a, b)) = swapped {
             plan.order.swap(usize::from(a), usize::from(b));

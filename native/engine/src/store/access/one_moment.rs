@@ -17,8 +17,6 @@ use crate::format::error::{Contended, ReadError};
 use crate::format::meta::End;
 use crate::keyspace::shard::{Lister, NameFilter, Scope, Shard};
 
-/// Number of keys that a listing visits per call of the scan.
-const KEYS_PER_STEP: usize = 1024;
 /// How often a finished listing checks whether a woken client has used its key.
 const PROMISE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -104,17 +102,12 @@ impl<'e> Access<'e> {
 
     fn scan_all(&mut self, space: u16, filter: &NameFilter) -> Result<FoundKeys, ReadError> {
         let mut keys = FoundKeys::default();
-        let mut cursor = 0;
-        loop {
-            cursor = self.scan_names(space, cursor, KEYS_PER_STEP, &mut |name, meta| {
-                if filter(name) {
-                    keys.push(meta.end(), name);
-                }
-            })?;
-            if cursor == 0 {
-                return Ok(keys);
+        self.scan_all_names(space, &mut |name, entry| {
+            if filter(name) {
+                keys.push(entry.meta.end(), name);
             }
-        }
+        })?;
+        Ok(keys)
     }
 
     /// `None` if the writers' notes do not suffice.

@@ -499,6 +499,9 @@ impl Access<'_> {
         let core = self.core;
         let space = &mut shard.spaces[usize::from(key.space)];
         let Some((place, old)) = old else {
+            if space.index.len() == 0 {
+                shard.used_spaces.set(usize::from(key.space), true);
+            }
             space.ends.add(slot);
             shard.live.add(address, slot, len);
             return space.index.insert(slot);

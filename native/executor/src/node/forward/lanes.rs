@@ -82,6 +82,8 @@ pub struct Lanes {
     width: AtomicUsize,
     /// A bit for each lane that a client has missed.
     wanted: AtomicU64,
+    /// The clients of all lanes that wait for a key on the peer.
+    pub(super) blocked_clients: Arc<AtomicUsize>,
 }
 
 impl Lanes {
@@ -92,6 +94,7 @@ impl Lanes {
             count: AtomicUsize::new(1),
             width: AtomicUsize::new(1),
             wanted: AtomicU64::new(0),
+            blocked_clients: Arc::default(),
         };
         lanes.add(&lanes.trunk);
         lanes

@@ -13,7 +13,7 @@ use ferric_runtime::sync::Mutex;
 use super::calls::Calls;
 use super::continuity::Continuity;
 use super::doubts::{Doubts, Ledger};
-use super::lanes::{self, Lane, Lanes};
+use super::lanes::{self, Lanes};
 use super::listeners::{disconnect_listeners, listeners_of, report_gap, review_shard_channels};
 use super::round::MAX_ROUND_BYTES;
 use super::served::ServedLinks;
@@ -288,8 +288,7 @@ impl Router {
 
     /// How many clients wait for a key on another node.
     pub fn blocked_clients(&self) -> usize {
-        let count = |lane: &Lane| lane.streams.lock().values().filter(|it| it.is_blocked()).count();
-        self.links().iter().flat_map(|link| link.lanes.iter()).map(|lane| count(lane)).sum()
+        self.links().iter().map(|link| link.lanes.blocked_clients.load(Ordering::Relaxed)).sum()
     }
 }
 

@@ -1,6 +1,7 @@
 //! Passes replies from a link's thread to one client.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use ferric_runtime::sync::{Mutex, MutexGuard};
 
@@ -37,6 +38,8 @@ struct State {
     waker: Option<Waker>,
     /// The client waits for a key on the leader.
     is_blocked: bool,
+    /// The link's count of such clients, until the stream ends.
+    blocked_count: Option<Arc<AtomicUsize>>,
     /// CLIENT UNBLOCK has been called for that wait, with or without ERROR.
     unblock: Option<bool>,
     /// How many rounds with writes have been sent, and whether the last one has yet to end.
@@ -53,6 +56,20 @@ struct State {
 }
 
 impl Slot {
+    /// A slot that is included in `blocked_count` while its client waits for a key.
+    pub(super) fn counted_in(blocked_count: &Arc<AtomicUsize>) -> Slot {
+        let blocked_count = Some(Arc::clone(blocked_count));
+        Slot(Mutex::new(State { blocked_count, ..State::default() }))
+    }
+
+    /// Call when the stream ends.
+    pub(super) fn stop_counting(&self) {
+        let mut state = self.0.lock();
+        if let Some(count) = state.blocked_count.take() {
+            count.fetch_sub(state.is_blocked.into(), Relaxed);
+        }
+    }
+
     /// Adds to the pending update, and wakes the client.
     pub fn put(&self, stage: Stage, add: impl FnOnce(&mut Update)) {
         Slot::put_locked(self.0.lock(), stage, add);
@@ -78,7 +95,13 @@ impl Slot {
             round.sought.received += (update.replies.len() - before) as u64;
         }
         *is_streaming = update.is_streaming == Some(true);
-        state.is_blocked = stage == Stage::Blocked && !state.update.extra.is_empty();
+        let is_blocked = stage == Stage::Blocked && !state.update.extra.is_empty();
+        match &state.blocked_count {
+            Some(count) if is_blocked && !state.is_blocked => _ = count.fetch_add(1, Relaxed),
+            Some(count) if !is_blocked && state.is_blocked => _ = count.fetch_sub(1, Relaxed),
+            _ => {}
+        }
+        state.is_blocked = is_blocked;
         let waker = state.waker.take();
         drop(state);
         if let Some(wake) = waker {

@@ -52,6 +52,7 @@ impl Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
+        self.slot.stop_counting();
         if self.slot.is_blocked() {
             // Otherwise a later push on another lane could still be popped for this client.
             self.link.unblock(self.id, false);
@@ -204,15 +205,8 @@ impl Session {
         };
         let lane = Arc::clone(lane.unwrap_or(link.lanes.trunk()));
         let client = Arc::clone(self.client());
-        let stream = Stream {
-            id,
-            client,
-            link,
-            lane,
-            slot: Arc::default(),
-            may_move: false,
-            mirrored: None,
-        };
+        let slot = Arc::new(Slot::counted_in(&link.lanes.blocked_clients));
+        let stream = Stream { id, client, link, lane, slot, may_move: false, mirrored: None };
         self.forward.enter_lane(&stream);
         stream
     }

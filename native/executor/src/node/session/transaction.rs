@@ -113,7 +113,7 @@ impl Session {
     pub fn unwatch(&mut self) {
         self.watch = None;
         self.previews = None;
-        self.client.watched_keys.store(0, Relaxed);
+        self.client.set_watched_keys(0);
         self.forward.unwatch();
     }
 

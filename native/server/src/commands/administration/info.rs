@@ -1,9 +1,8 @@
 //! INFO. All values are real: a Redis field for something that does not exist here is omitted, or
 //! is zero if clients rely on it.
 
-use std::fmt::Write;
+use std::cell::OnceCell;
 use std::path::PathBuf;
-use std::rc::Rc;
 use std::sync::LazyLock;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -12,6 +11,7 @@ use ferric_engine::Stats;
 use ferric_runtime::time;
 use ferric_values::numbers::format_fixed;
 
+use super::info_text::Lines;
 use super::module::{MODULES, Module};
 use super::persistence::{changes_since_save, last_save_s};
 use crate::base::clock::steady_ms;
@@ -25,20 +25,17 @@ use crate::node::discovery::Service;
 use crate::node::memory_use::MemoryUse;
 use crate::node::metrics::{METRICS, Reader, Sources};
 use crate::node::min_replicas::good_replicas;
-use crate::state::clients::Client;
 use crate::state::clients::pause::Scope;
 use crate::state::pubsub::Topic;
 
 pub(crate) const HANDLERS: Handlers = &[("info", info)];
-
-const USUAL_TEXT_BYTES: usize = 8 << 10;
 
 /// A section: its name, whether INFO shows it by default, and the function that writes it.
 struct Section {
     name: &'static str,
     title: &'static str,
     shown: bool,
-    write: fn(&mut Text, &mut Context<'_, '_>),
+    write: fn(&mut Lines, &mut Context<'_, '_>, &Shared),
 }
 
 const SECTIONS: &[Section] = &[
@@ -62,15 +59,16 @@ const SECTIONS: &[Section] = &[
 const SECTIONS_THAT_LOCK: [&str; 5] = ["memory", "persistence", "stats", "keyspace", "ferricstore"];
 
 fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let mut text = Text { lines: String::with_capacity(USUAL_TEXT_BYTES), stats: None };
+    let mut text = Lines::new();
+    let shared = Shared::default();
     for section in SECTIONS.iter().filter(|section| is_wanted(section, &args[1..])) {
-        if text.stats.is_none() && SECTIONS_THAT_LOCK.contains(&section.name) {
+        if shared.stats.get().is_none() && SECTIONS_THAT_LOCK.contains(&section.name) {
             await_engine_stats(ctx)?;
         }
         text.section(section.title);
-        (section.write)(&mut text, ctx);
+        (section.write)(&mut text, ctx, &shared);
     }
-    ctx.reply.verbatim("txt", text.lines.as_bytes());
+    ctx.reply.verbatim("txt", text.as_bytes());
     Ok(())
 }
 
@@ -84,68 +82,27 @@ fn is_wanted(section: &Section, args: &[&[u8]]) -> bool {
     })
 }
 
-/// The text of INFO.
-struct Text {
-    lines: String,
-    stats: Option<Rc<Stats>>,
+/// What several sections share, because collecting it visits every shard or asks the system.
+#[derive(Default)]
+struct Shared {
+    stats: OnceCell<Stats>,
+    memory: OnceCell<MemoryUse>,
 }
 
-impl Text {
-    /// Collecting the statistics visits every shard and segment, so all sections share them.
-    fn engine_stats(&mut self, ctx: &Context<'_, '_>) -> Rc<Stats> {
-        Rc::clone(self.stats.get_or_insert_with(|| Rc::new(engine_stats(ctx))))
+impl Shared {
+    fn stats(&self, ctx: &Context<'_, '_>) -> &Stats {
+        self.stats.get_or_init(|| engine_stats(ctx))
     }
 
-    fn section(&mut self, title: &str) {
-        if !self.lines.is_empty() {
-            self.lines.push_str("\r\n");
-        }
-        self.line(format_args!("# {title}"));
-    }
-
-    fn line(&mut self, line: std::fmt::Arguments<'_>) {
-        // Writing to a String cannot fail.
-        let _ = self.lines.write_fmt(line);
-        self.lines.push_str("\r\n");
-    }
-
-    fn field(&mut self, name: &str, value: impl std::fmt::Display) {
-        self.named_line(name, format_args!("{value}"));
-    }
-
-    /// Not inlined into each of some hundred fields.
-    #[inline(never)]
-    fn named_line(&mut self, name: &str, value: std::fmt::Arguments<'_>) {
-        self.lines.push_str(name);
-        self.lines.push(':');
-        self.line(value);
-    }
-
-    /// Writes a byte count, both exact and human-readable.
-    fn bytes(&mut self, name: &str, bytes: u64) {
-        self.field(name, bytes);
-        self.line(format_args!("{name}_human:{}", human(bytes)));
+    fn memory(&self, ctx: &Context<'_, '_>) -> &MemoryUse {
+        self.memory.get_or_init(|| MemoryUse::of(ctx.caller.server, self.stats(ctx)))
     }
 }
 
-/// Formats a byte count in units of 1024.
-fn human(bytes: u64) -> String {
-    const UNITS: [char; 5] = ['K', 'M', 'G', 'T', 'P'];
-    if bytes < 1024 {
-        return format!("{bytes}B");
-    }
-    let mut value = bytes as f64 / 1024.0;
-    let mut unit = 0;
-    while value >= 1024.0 && unit + 1 < UNITS.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    format!("{}{}", format_fixed(value, 2), UNITS[unit])
-}
-
-fn server(text: &mut Text, ctx: &mut Context<'_, '_>) {
+fn server(text: &mut Lines, ctx: &mut Context<'_, '_>, _: &Shared) {
     static EXECUTABLE: LazyLock<PathBuf> =
         LazyLock::new(|| std::env::current_exe().unwrap_or_default());
+    static SYSTEM: LazyLock<String> = LazyLock::new(Os::system);
     let server = ctx.caller.server;
     let uptime = time::since(server.started()).as_secs();
     text.field("redis_version", ctx.caller.server.config().redis_version().text());
@@ -154,7 +111,7 @@ fn server(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("redis_git_sha1", "00000000");
     text.field("redis_git_dirty", 0);
     text.field("redis_mode", ctx.caller.session.service.mode());
-    text.field("os", Os::system());
+    text.field("os", &*SYSTEM);
     text.field("arch_bits", usize::BITS);
     text.field("process_id", std::process::id());
     text.field("process_supervised", "no");
@@ -165,18 +122,17 @@ fn server(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("uptime_in_days", uptime / 86_400);
     text.field("hz", 10);
     text.field("configured_hz", 10);
-    text.field("executable", EXECUTABLE.display());
-    text.field("config_file", server.node.settings.path().display());
+    text.field("executable", &*EXECUTABLE.to_string_lossy());
+    text.field("config_file", &*server.node.settings.path().to_string_lossy());
     text.field("availability_zone", server.config().zone());
 }
 
-fn clients(text: &mut Text, ctx: &mut Context<'_, '_>) {
+fn clients(text: &mut Lines, ctx: &mut Context<'_, '_>, _: &Shared) {
     text.field("connected_clients", ctx.caller.server.clients().connected());
-    let clients = ctx.caller.server.clients().list();
-    let largest = |size: fn(&Client) -> usize| clients.iter().map(|c| size(c)).max().unwrap_or(0);
+    let counts = &ctx.caller.server.clients().counts;
     text.field("cluster_connections", 0);
-    text.field("client_recent_max_input_buffer", largest(Client::input_bytes));
-    text.field("client_recent_max_output_buffer", largest(Client::output_bytes));
+    text.field("client_recent_max_input_buffer", counts.max_input_bytes.load(Relaxed));
+    text.field("client_recent_max_output_buffer", counts.max_output_bytes.load(Relaxed));
     text.field("maxclients", ctx.caller.server.config().max_clients());
     text.field(
         "blocked_clients",
@@ -188,10 +144,8 @@ fn clients(text: &mut Text, ctx: &mut Context<'_, '_>) {
     let (engine, pause) = (ctx.caller.server.engine(), &ctx.caller.server.node.pause);
     let replaying = engine.expiry_holds().saturating_sub(pause.holds_expiry().into());
     text.field("replaying_clients", replaying);
-    let count =
-        |is_counted: fn(&Client) -> bool| clients.iter().filter(|it| is_counted(it)).count();
-    text.field("pubsub_clients", count(Client::is_subscriber));
-    text.field("watching_clients", count(|it| it.watched_keys.load(Relaxed) > 0));
+    text.field("pubsub_clients", counts.subscribers.load(Relaxed));
+    text.field("watching_clients", counts.watchers.load(Relaxed));
     text.field("total_watched_keys", ctx.caller.server.node.watches.key_count());
     let blocked = ctx.caller.server.node.blocked.statistics();
     text.field("clients_in_timeout_table", blocked.with_timeout);
@@ -207,17 +161,18 @@ fn clients(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("paused_timeout_milliseconds", remaining_ms);
 }
 
-fn memory(text: &mut Text, ctx: &mut Context<'_, '_>) {
-    let stats = text.engine_stats(ctx);
-    let memory = MemoryUse::of(ctx.caller.server, &stats);
-    let MemoryUse { used, peak, dataset, process, .. } = memory;
+fn memory(text: &mut Lines, ctx: &mut Context<'_, '_>, shared: &Shared) {
+    let stats = shared.stats(ctx);
+    let memory = shared.memory(ctx);
+    let MemoryUse { used, peak, dataset, process, .. } = *memory;
     let share = |part: u64, whole: u64| 100.0 * part as f64 / whole.max(1) as f64;
     text.bytes("used_memory", used);
     text.bytes("used_memory_peak", peak);
     text.field("used_memory_peak_perc", format_fixed(share(used, peak), 2) + "%");
     text.field("used_memory_dataset_perc", format_fixed(share(dataset, used), 2) + "%");
     text.bytes("used_memory_rss", process.resident);
-    text.bytes("used_memory_rss_peak", process.resident_peak);
+    let system = Os::memory();
+    text.bytes("used_memory_rss_peak", system.resident_peak.max(process.resident));
     text.field("used_memory_overhead", used - dataset);
     text.field("used_memory_dataset", dataset);
     text.field("used_memory_objects", stats.object_bytes);
@@ -247,19 +202,18 @@ fn memory(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("mem_fragmentation_ratio", format_fixed(memory.fragmentation(), 2));
     text.field("mem_fragmentation_bytes", memory.lost);
     text.field("active_defrag_running", 0);
-    let freed =
-        ctx.caller.server.stats().external_since_reset(external_counters(ctx, &stats)).freed;
+    let freed = ctx.caller.server.stats().external_since_reset(external_counters(ctx, stats)).freed;
     text.field("lazyfree_pending_objects", stats.objects_unfreed);
     text.field("lazyfreed_objects", freed);
-    text.bytes("total_system_memory", process.machine);
+    text.bytes("total_system_memory", system.machine);
     let eviction = ctx.caller.server.config().eviction();
     text.bytes("maxmemory", eviction.limit());
     // Job queues read this, and warn unless it is `noeviction`.
     text.field("maxmemory_policy", eviction.policy_in(ctx.db).name);
 }
 
-fn persistence(text: &mut Text, ctx: &mut Context<'_, '_>) {
-    let (engine, stats) = (ctx.caller.server.engine(), text.engine_stats(ctx));
+fn persistence(text: &mut Lines, ctx: &mut Context<'_, '_>, shared: &Shared) {
+    let (engine, stats) = (ctx.caller.server.engine(), shared.stats(ctx));
     let failed = engine.failure().is_some();
     let status = |good: bool| if good { "ok" } else { "err" };
     text.field("loading", 0);
@@ -298,12 +252,12 @@ fn persistence(text: &mut Text, ctx: &mut Context<'_, '_>) {
     }
 }
 
-fn stats(text: &mut Text, ctx: &mut Context<'_, '_>) {
+fn stats(text: &mut Lines, ctx: &mut Context<'_, '_>, shared: &Shared) {
     let totals = ctx.caller.server.stats().totals();
     let rates = ctx.caller.server.stats().rates(steady_ms());
     text.field("total_connections_received", totals.connections);
     text.field("total_commands_processed", totals.commands);
-    text.field("instantaneous_ops_per_sec", rates.commands.round());
+    text.field("instantaneous_ops_per_sec", rates.commands.round() as u64);
     text.field("total_net_input_bytes", totals.bytes_in);
     text.field("total_net_output_bytes", totals.bytes_out);
     text.field("instantaneous_input_kbps", format_fixed(rates.bytes_in / 1024.0, 2));
@@ -312,7 +266,7 @@ fn stats(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("sync_full", 0);
     text.field("sync_partial_ok", 0);
     text.field("sync_partial_err", 0);
-    let others = external_counters(ctx, &text.engine_stats(ctx));
+    let others = external_counters(ctx, shared.stats(ctx));
     let others = ctx.caller.server.stats().external_since_reset(others);
     text.field("expired_keys", others.expired);
     text.field("expired_subkeys", others.expired_fields);
@@ -341,23 +295,20 @@ fn stats(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("client_query_buffer_limit_disconnections", clients.input_overflows.load(Relaxed));
     text.field("client_output_buffer_limit_disconnections", clients.output_overflows.load(Relaxed));
     for (name, reason) in [
-        ("auth", "auth"),
-        ("cmd", "command"),
-        ("key", "key"),
-        ("channel", "channel"),
-        ("db", "database"),
+        ("acl_access_denied_auth", "auth"),
+        ("acl_access_denied_cmd", "command"),
+        ("acl_access_denied_key", "key"),
+        ("acl_access_denied_channel", "channel"),
+        ("acl_access_denied_db", "database"),
     ] {
-        text.field(
-            &format!("acl_access_denied_{name}"),
-            ctx.caller.server.acl().log().total(reason),
-        );
+        text.field(name, ctx.caller.server.acl().log().total(reason));
     }
     if ctx.caller.server.is_clustered() {
         text.field("follower_reads", ctx.caller.server.stats().follower_reads());
     }
 }
 
-fn replication(text: &mut Text, ctx: &mut Context<'_, '_>) {
+fn replication(text: &mut Lines, ctx: &mut Context<'_, '_>, _: &Shared) {
     let master = roles::master_of(ctx);
     let source = crate::features::replicaof::as_replica(ctx);
     text.field("role", if master.is_some() || source.is_some() { "slave" } else { "master" });
@@ -395,7 +346,7 @@ fn replication(text: &mut Text, ctx: &mut Context<'_, '_>) {
     let own = (ctx.caller.server.run_id(), ctx.caller.server.replication_offset());
     let (id, offset) = source.as_ref().and_then(|source| source.history()).unwrap_or(own);
     text.field("master_replid", id);
-    text.line(format_args!("master_replid2:{:040}", 0));
+    text.field("master_replid2", "0000000000000000000000000000000000000000");
     text.field("master_repl_offset", offset);
     text.field("second_repl_offset", -1);
     text.field("repl_backlog_active", 0);
@@ -404,7 +355,7 @@ fn replication(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("repl_backlog_histlen", 0);
 }
 
-fn cpu(text: &mut Text, _: &mut Context<'_, '_>) {
+fn cpu(text: &mut Lines, _: &mut Context<'_, '_>, _: &Shared) {
     let Some(time) = Os::cpu_time() else { return };
     text.field("used_cpu_sys", format_fixed(time.system, 6));
     text.field("used_cpu_user", format_fixed(time.user, 6));
@@ -412,7 +363,7 @@ fn cpu(text: &mut Text, _: &mut Context<'_, '_>) {
     text.field("used_cpu_user_children", format_fixed(time.children_user, 6));
 }
 
-fn modules(text: &mut Text, _: &mut Context<'_, '_>) {
+fn modules(text: &mut Lines, _: &mut Context<'_, '_>, _: &Shared) {
     for Module { name, version } in MODULES {
         text.line(format_args!(
             "module:name={name},ver={version},api=1,filters=0,usedby=[],using=[],options=[]"
@@ -420,7 +371,7 @@ fn modules(text: &mut Text, _: &mut Context<'_, '_>) {
     }
 }
 
-fn commandstats(text: &mut Text, ctx: &mut Context<'_, '_>) {
+fn commandstats(text: &mut Lines, ctx: &mut Context<'_, '_>, _: &Shared) {
     for statistics in ctx.caller.server.stats().commands() {
         let microseconds = statistics.nanos as f64 / 1_000.0;
         let each = format_fixed(microseconds / statistics.calls.max(1) as f64, 2);
@@ -432,13 +383,13 @@ fn commandstats(text: &mut Text, ctx: &mut Context<'_, '_>) {
     }
 }
 
-fn errorstats(text: &mut Text, ctx: &mut Context<'_, '_>) {
+fn errorstats(text: &mut Lines, ctx: &mut Context<'_, '_>, _: &Shared) {
     for (kind, count) in ctx.caller.server.stats().errors() {
         text.line(format_args!("errorstat_{kind}:count={count}"));
     }
 }
 
-fn latencystats(text: &mut Text, ctx: &mut Context<'_, '_>) {
+fn latencystats(text: &mut Lines, ctx: &mut Context<'_, '_>, _: &Shared) {
     let config = ctx.caller.server.config();
     if config.tunables().latency_tracking.get() == 0 {
         return;
@@ -456,7 +407,7 @@ fn latencystats(text: &mut Text, ctx: &mut Context<'_, '_>) {
     }
 }
 
-fn cluster(text: &mut Text, ctx: &mut Context<'_, '_>) {
+fn cluster(text: &mut Lines, ctx: &mut Context<'_, '_>, _: &Shared) {
     text.field("cluster_enabled", u8::from(ctx.caller.session.service == Service::Cluster));
     // The role in a replicated FerricStore cluster, which is unrelated to Redis Cluster.
     if ctx.caller.server.is_clustered() {
@@ -464,7 +415,7 @@ fn cluster(text: &mut Text, ctx: &mut Context<'_, '_>) {
         text.field("ferricstore_cluster_role", role);
         // The id is unknown while the node is reopening its store.
         if ctx.caller.server.is_open() {
-            text.field("ferricstore_cluster_id", ctx.access.timeline());
+            text.field("ferricstore_cluster_id", format_args!("{}", ctx.access.timeline()));
         }
     }
     // The other sections describe this node, and so only its group's keys.
@@ -483,13 +434,14 @@ fn cluster(text: &mut Text, ctx: &mut Context<'_, '_>) {
 }
 
 /// Databases that are not empty.
-fn keyspace(text: &mut Text, ctx: &mut Context<'_, '_>) {
+fn keyspace(text: &mut Lines, ctx: &mut Context<'_, '_>, _: &Shared) {
     // Only a leader keeps track of them.
     let hashes = ctx.caller.server.serves().then(|| {
         ctx.access.without_dependency(|access| ctx.field_expiry.count_hashes(access, ctx.shards))
     });
     let hashes = hashes.unwrap_or_default();
-    for db in 0..ctx.caller.server.databases() {
+    let databases = ctx.caller.server.databases();
+    for db in ctx.access.used_spaces().into_iter().filter(|db| *db < databases) {
         // Statistics do not wait for the log, so that they are available while it is stuck.
         let keys = ctx.access.without_dependency(|access| access.len(db));
         if keys > 0 {
@@ -505,9 +457,9 @@ fn keyspace(text: &mut Text, ctx: &mut Context<'_, '_>) {
     }
 }
 
-fn ferricstore(text: &mut Text, ctx: &mut Context<'_, '_>) {
+fn ferricstore(text: &mut Lines, ctx: &mut Context<'_, '_>, shared: &Shared) {
     let engine = ctx.caller.server.engine();
-    let stats = text.engine_stats(ctx);
+    let stats = shared.stats(ctx);
     let (failure, paused) = (engine.failure(), engine.paused());
     let state = match (&failure, paused) {
         (Some(_), _) => "failed",
@@ -534,7 +486,7 @@ fn ferricstore(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("disk_limit", stats.disk_limit);
     text.field("merge_state", stats.merge_state);
     text.field("recovery", stats.recovery);
-    let sources = Sources { server: ctx.caller.server, stats: &stats };
+    let sources = Sources { server: ctx.caller.server, stats, memory: shared.memory(ctx) };
     for metric in METRICS {
         let Some(name) = metric.info else { continue };
         match metric.reader {
@@ -543,10 +495,10 @@ fn ferricstore(text: &mut Text, ctx: &mut Context<'_, '_>) {
         }
     }
     archive_info(ctx.caller.server).iter().for_each(|(name, value)| text.field(name, value));
-    cloud_tier(text, &stats);
+    cloud_tier(text, stats);
 }
 
-fn cloud_tier(text: &mut Text, stats: &Stats) {
+fn cloud_tier(text: &mut Lines, stats: &Stats) {
     text.field("cloud_tier_state", stats.cloud.as_ref().map_or("off", |cloud| cloud.state));
     let Some(cloud) = &stats.cloud else { return };
     text.field("cloud_tier_location", cloud.location.replace(['\r', '\n'], " "));
@@ -559,16 +511,5 @@ fn cloud_tier(text: &mut Text, stats: &Stats) {
     }
     for (name, number) in cloud.numbers() {
         text.line(format_args!("cloud_tier_{name}:{number}"));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sizes_are_formatted_with_units() {
-        let shown = [0, 1023, 1024, 990_384, 25_276_510_208].map(human);
-        assert_eq!(shown, ["0B", "1023B", "1.00K", "967.17K", "23.54G"]);
     }
 }

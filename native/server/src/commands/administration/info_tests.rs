@@ -127,10 +127,21 @@ fn clients_are_counted_by_what_they_do_until_they_leave() {
     let mut fixture = Fixture::new();
     for (commands, name, connected, afterwards) in [
         ("SUBSCRIBE a b", "pubsub_clients", 1, 0),
+        ("SUBSCRIBE a\r\nPSUBSCRIBE b\r\nUNSUBSCRIBE", "pubsub_clients", 1, 0),
+        ("SUBSCRIBE a b\r\nUNSUBSCRIBE", "pubsub_clients", 0, 0),
+        ("WATCH a\r\nWATCH b", "watching_clients", 1, 0),
         ("WATCH a b", "watching_clients", 1, 0),
         ("WATCH a b\r\nUNWATCH", "watching_clients", 0, 0),
         ("WATCH a b a", "total_watched_keys", 2, 0),
         ("BLPOP a b 0", "total_blocking_keys", 2, 0),
+        ("BLPOP a a 0", "total_blocking_keys", 1, 0),
+        ("BLPOP a b 0", "total_blocking_keys_on_nokey", 0, 0),
+        (
+            "XGROUP CREATE s g $ MKSTREAM\r\nXREADGROUP GROUP g c BLOCK 0 STREAMS s s > >",
+            "total_blocking_keys_on_nokey",
+            1,
+            0,
+        ),
         ("BLPOP a b 0", "clients_in_timeout_table", 0, 0),
         ("BLPOP a b 1000", "clients_in_timeout_table", 1, 0),
         ("AUTH nobody wrong\r\nACL LOG RESET", "acl_access_denied_auth", 1, 1),
@@ -142,4 +153,19 @@ fn clients_are_counted_by_what_they_do_until_they_leave() {
         drop(other);
         assert_eq!(number(&mut fixture, name), afterwards, "{commands}");
     }
+}
+
+#[test]
+fn buffers_of_clients_are_reported_after_the_next_housekeeping() {
+    let mut fixture = Fixture::new();
+    let other = fixture.server.connect(crate::testing::local_peer(7)).expect("accepted");
+    fixture.server.note_buffers(other.client(), 30_000, 50_000);
+    fixture.server.dismiss(crate::base::clock::steady_ms());
+    assert!(number(&mut fixture, "client_recent_max_input_buffer") >= 30_000);
+    assert_eq!(number(&mut fixture, "client_recent_max_output_buffer"), 50_000);
+    assert!(number(&mut fixture, "mem_clients_normal") >= 80_000);
+    drop(other);
+    fixture.server.dismiss(crate::base::clock::steady_ms());
+    assert_eq!(number(&mut fixture, "client_recent_max_output_buffer"), 0);
+    assert!(number(&mut fixture, "mem_clients_normal") < 30_000);
 }

@@ -13,6 +13,7 @@ pub(crate) mod hotkeys;
 pub(crate) mod info;
 #[cfg(test)]
 mod info_tests;
+mod info_text;
 pub(crate) mod latency;
 pub(crate) mod lolwut;
 pub(crate) mod maintenance;

@@ -9,8 +9,6 @@ mod embedded;
 #[cfg(test)]
 mod tests;
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use ferric_commands::stored::MAX_KEYS;
 use ferric_commands::table::{CommandEntry, Runs, Trait, keys_of};
 
@@ -80,7 +78,7 @@ fn watch_keys(ctx: &mut Context<'_, '_>, names: Args<'_>) -> Outcome {
         ctx.caller.session.watch(&ctx.caller.server.node.watches).add(db, name);
     }
     let watched = ctx.caller.session.watching().map_or(0, |watch| watch.keys().len());
-    ctx.caller.session.client().watched_keys.store(watched, Relaxed);
+    ctx.caller.session.client().set_watched_keys(watched);
     for name in names {
         let key = ctx.key(name);
         // Taking the lock waits for any writer that has not seen the new watch.

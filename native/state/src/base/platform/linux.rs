@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::LazyLock;
 
-use super::portable::Portable;
+use super::portable::{Portable, sysconf};
 use super::{CpuTime, Memory, Platform};
 
 /// The name of an Erlang virtual machine's process.
@@ -31,6 +31,14 @@ impl Platform for Linux {
             resident_peak: kilobytes(&status, "VmHWM:").unwrap_or(0),
             machine: MACHINE.unwrap_or(0),
         }
+    }
+
+    fn resident_memory() -> Memory {
+        static FILE: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/statm").ok());
+        let mut text = [0; 256];
+        let len = FILE.as_ref().and_then(|file| file.read_at(&mut text, 0).ok()).unwrap_or(0);
+        let text = str::from_utf8(&text[..len]).unwrap_or_default();
+        resident_of(text, sysconf(libc::_SC_PAGESIZE)).unwrap_or_else(Linux::memory)
     }
 
     fn system() -> String {
@@ -63,6 +71,14 @@ fn status() -> Option<String> {
     String::from_utf8(text).ok()
 }
 
+/// Reads the text of `/proc/self/statm`. `None` if it shows no pages of files, as under gVisor.
+fn resident_of(statm: &str, page_bytes: u64) -> Option<Memory> {
+    let mut sizes = statm.split(' ').skip(1).map(|pages| pages.parse::<u64>().ok());
+    let resident = sizes.next()?? * page_bytes;
+    let of_files = sizes.next()?.filter(|pages| *pages > 0)? * page_bytes;
+    Some(Memory { resident, anonymous: resident.saturating_sub(of_files), ..Memory::default() })
+}
+
 /// The value of a line `label <number> kB`, in bytes.
 fn kilobytes(text: &str, label: &str) -> Option<u64> {
     let line = &text[memchr::memmem::find(text.as_bytes(), label.as_bytes())? + label.len()..];
@@ -73,6 +89,14 @@ fn kilobytes(text: &str, label: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn anonymous_memory_is_what_no_file_backs() {
+        let memory = resident_of("9000 500 200 10 0 400 0\n", 4096).expect("valid");
+        assert_eq!((memory.resident, memory.anonymous), (500 * 4096, 300 * 4096));
+        assert_eq!(resident_of("9000 500 0 0 0 0 0\n", 4096), None);
+        assert_eq!(resident_of("", 4096), None);
+    }
 
     #[test]
     fn kilobyte_lines() {

@@ -26,6 +26,11 @@ pub trait Platform {
     /// The memory of this process and of the machine. Unknown values are 0.
     fn memory() -> Memory;
 
+    /// The cheaper part of [`Platform::memory`]: only `resident` and `anonymous` need be set.
+    fn resident_memory() -> Memory {
+        Self::memory()
+    }
+
     /// The kernel and the processor, such as `Linux 6.1.0-18-amd64 x86_64`.
     fn system() -> String;
 

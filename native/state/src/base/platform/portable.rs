@@ -67,7 +67,7 @@ fn usage(who: libc::c_int) -> Option<libc::rusage> {
 }
 
 /// 0 if the system does not know the value.
-fn sysconf(name: libc::c_int) -> u64 {
+pub(super) fn sysconf(name: libc::c_int) -> u64 {
     // SAFETY: the call takes no pointer.
     u64::try_from(unsafe { libc::sysconf(name) }).unwrap_or(0)
 }

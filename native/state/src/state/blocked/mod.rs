@@ -292,14 +292,18 @@ impl State {
     }
 }
 
-/// The clients blocked on one key, ordered by ticket.
-type Queue = BTreeMap<Ticket, Arc<Waiter>>;
+/// The clients blocked on one key.
+#[derive(Default)]
+struct Queue {
+    waiters: BTreeMap<Ticket, Arc<Waiter>>,
+    /// How many of them wait on a consumer group.
+    consumers: usize,
+}
 
 /// Blocked clients by their IDs.
 type Waiters = Mutex<HashMap<u64, Arc<Waiter>>>;
 
 /// Counts for INFO.
-#[derive(Default)]
 pub struct Statistics {
     /// The keys that clients wait for, and those of them on which a consumer waits.
     pub keys: usize,
@@ -313,6 +317,9 @@ pub struct Statistics {
 pub struct Blocked {
     /// Number of blocked clients. While it is 0, writes skip the registry.
     active: AtomicUsize,
+    /// See [`Statistics`].
+    keys_of_groups: AtomicUsize,
+    with_timeout: AtomicUsize,
     /// The time of the latest ticket. Monotonic even if the wall clock steps back.
     latest_us: AtomicU64,
     by_key: KeyTable<Queue>,
@@ -332,18 +339,11 @@ impl Blocked {
     }
 
     pub fn statistics(&self) -> Statistics {
-        let mut counts = Statistics::default();
-        if self.len() == 0 {
-            return counts;
+        Statistics {
+            keys: self.by_key.key_count(),
+            keys_of_groups: self.keys_of_groups.load(Ordering::Relaxed),
+            with_timeout: self.with_timeout.load(Ordering::Relaxed),
         }
-        self.by_key.for_each(|_, _, queue| {
-            counts.keys += 1;
-            counts.keys_of_groups += usize::from(queue.values().any(|it| it.of_group));
-        });
-        for waiters in self.by_client.all().map(Mutex::lock) {
-            counts.with_timeout += waiters.values().filter(|it| it.deadline_ms.is_some()).count();
-        }
-        counts
     }
 
     /// Whether a client waits for this key.
@@ -428,7 +428,8 @@ impl Blocked {
     fn next(&self, db: u16, key: &[u8], ticket: Option<Ticket>) -> Option<Arc<Waiter>> {
         let from = ticket.map_or(Bound::Unbounded, Bound::Excluded);
         self.by_key.get(db, key, |queue| {
-            queue.range((from, Bound::Unbounded)).next().map(|(_, waiter)| Arc::clone(waiter))
+            let next = queue.waiters.range((from, Bound::Unbounded)).next();
+            next.map(|(_, waiter)| Arc::clone(waiter))
         })?
     }
 
@@ -489,8 +490,15 @@ impl Blocked {
         waiters.insert(waiter.client.id, Arc::clone(waiter));
         for key in &waiter.keys {
             self.by_key.add(waiter.db, key, |queue| {
-                queue.insert(waiter.ticket, Arc::clone(waiter));
+                let is_new = queue.waiters.insert(waiter.ticket, Arc::clone(waiter)).is_none();
+                if is_new && waiter.of_group {
+                    self.keys_of_groups.fetch_add((queue.consumers == 0).into(), Ordering::Relaxed);
+                    queue.consumers += 1;
+                }
             });
+        }
+        if waiter.deadline_ms.is_some() {
+            self.with_timeout.fetch_add(1, Ordering::Relaxed);
         }
         self.active.fetch_add(1, Ordering::AcqRel);
         waiter.client.set_blocked(true);
@@ -504,9 +512,15 @@ impl Blocked {
         }
         for key in &waiter.keys {
             self.by_key.retain(waiter.db, key, |queue| {
-                queue.remove(&waiter.ticket);
-                !queue.is_empty()
+                if queue.waiters.remove(&waiter.ticket).is_some_and(|gone| gone.of_group) {
+                    queue.consumers -= 1;
+                    self.keys_of_groups.fetch_sub((queue.consumers == 0).into(), Ordering::Relaxed);
+                }
+                !queue.waiters.is_empty()
             });
+        }
+        if waiter.deadline_ms.is_some() {
+            self.with_timeout.fetch_sub(1, Ordering::Relaxed);
         }
         self.active.fetch_sub(1, Ordering::AcqRel);
         waiter.client.set_blocked(false);

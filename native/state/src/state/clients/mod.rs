@@ -2,6 +2,7 @@
 
 mod access;
 mod cancellation;
+mod counts;
 pub mod intake;
 pub mod orphans;
 pub mod output_limits;
@@ -25,6 +26,7 @@ use crate::state::acl::account::Account;
 use crate::state::pubsub::mailbox::{MailEvent, Mailbox, Message, PutOutcome};
 use crate::state::tracking::mode::Mode;
 use crate::state::uncommitted::{Commit, Hold, Holder};
+use counts::{Counts, Membership};
 use output_limits::OutputLimit;
 
 pub use access::Credential;
@@ -119,7 +121,11 @@ pub struct Client {
     pub overflowed: AtomicBool,
     input_overflowed: AtomicBool,
     /// Number of keys that it watches on this node.
-    pub watched_keys: AtomicUsize,
+    watched_keys: AtomicUsize,
+    /// The registry's counts, once it is registered, and which of them include it.
+    counts: OnceLock<Arc<Counts>>,
+    subscriber: Membership,
+    watcher: Membership,
     /// See [`Client::abandon`].
     abandoned: AtomicBool,
     /// Asks whether the process that holds the session has ended. Others can learn of that before
@@ -203,6 +209,9 @@ impl Client {
             overflowed: AtomicBool::new(false),
             input_overflowed: AtomicBool::new(false),
             watched_keys: AtomicUsize::new(0),
+            counts: OnceLock::new(),
+            subscriber: Membership::default(),
+            watcher: Membership::default(),
             orphan: Mutex::default(),
             abandoned: AtomicBool::new(false),
             has_ended: OnceLock::new(),
@@ -558,6 +567,7 @@ pub struct Clients {
     /// Clients that have been disconnected for the size of their input, and of their output.
     pub input_overflows: AtomicU64,
     pub output_overflows: AtomicU64,
+    pub counts: Arc<Counts>,
     pub intake: Arc<intake::Intake>,
     pub orphans: orphans::Orphans,
 }
@@ -584,6 +594,7 @@ impl Clients {
             }
             registered.sockets += 1;
         }
+        client.counts.get_or_init(|| Arc::clone(&self.counts));
         registered.by_id.insert(client.id, Arc::clone(client));
         true
     }
@@ -592,6 +603,7 @@ impl Clients {
     pub fn remove(&self, id: u64) {
         let mut registered = self.registered.lock();
         let Some(client) = registered.by_id.remove(&id) else { return };
+        client.set_watched_keys(0);
         self.input_overflows.fetch_add(client.input_overflowed.load(Relaxed).into(), Relaxed);
         self.output_overflows.fetch_add(client.overflowed.load(Relaxed).into(), Relaxed);
         if client.peer.transport != Transport::Embedded {

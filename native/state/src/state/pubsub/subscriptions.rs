@@ -100,9 +100,10 @@ impl Subscriptions {
         self.names.iter().all(BTreeSet::is_empty)
     }
 
-    /// Publishes the count for CLIENT LIST.
+    /// Publishes the count for CLIENT LIST and INFO.
     fn note(&self, topic: Topic) {
         self.client.subscriptions[topic as usize].store(self.len(topic), Relaxed);
+        self.client.count_subscriptions();
     }
 }
 

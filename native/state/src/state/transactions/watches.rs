@@ -164,9 +164,7 @@ impl Watches {
 
     /// The number of different keys that are watched.
     pub fn key_count(&self) -> usize {
-        let mut count = 0;
-        self.watchers.for_each(|_, _, _| count += 1);
-        count
+        self.watchers.key_count()
     }
 
     /// Whether any key is watched.

@@ -10,7 +10,9 @@ use crate::node::metrics::{METRICS, Reader, Sources};
 
 fn metrics<const N: usize>(world: &World, node: usize, keys: [&str; N]) -> [u64; N] {
     let server = &world.servers[node];
-    let sources = Sources { server, stats: &server.engine().stats() };
+    let stats = &server.engine().stats();
+    let memory = &crate::node::memory_use::MemoryUse::of(server, stats);
+    let sources = Sources { server, stats, memory };
     keys.map(|key| match METRICS.iter().find(|metric| metric.key == key).expect(key).reader {
         Reader::Integer(read) => read(&sources),
         Reader::Ratio(_) => panic!("{key} is no integer"),
