@@ -46,23 +46,32 @@ impl Digest {
     pub fn parse(text: &[u8]) -> Option<Digest> {
         let text: &[u8; 40] = text.try_into().ok()?;
         let mut bytes = [0; 20];
+        // One check at the end, because branches on random digits are mispredicted.
+        let mut all_bits = 0;
         for (byte, pair) in bytes.iter_mut().zip(text.chunks_exact(2)) {
-            *byte = digit(pair[0])? << 4 | digit(pair[1])?;
+            let high = DIGITS[usize::from(pair[0])];
+            let low = DIGITS[usize::from(pair[1])];
+            all_bits |= high | low;
+            *byte = high << 4 | low;
         }
-        Some(Digest(bytes))
+        (all_bits != NO_DIGIT).then_some(Digest(bytes))
     }
 }
 
-/// The value of a hexadecimal digit.
-#[inline]
-fn digit(digit: u8) -> Option<u8> {
-    match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        b'A'..=b'F' => Some(digit - b'A' + 10),
-        _ => None,
+const NO_DIGIT: u8 = u8::MAX;
+
+/// The value of each byte as a hexadecimal digit.
+static DIGITS: [u8; 256] = {
+    let mut digits = [NO_DIGIT; 256];
+    let mut byte = 0;
+    while byte < digits.len() {
+        if let Some(value) = (byte as u8 as char).to_digit(16) {
+            digits[byte] = value as u8;
+        }
+        byte += 1;
     }
-}
+    digits
+};
 
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -80,6 +89,11 @@ mod tests {
         assert_eq!(digest.to_string(), "da39a3ee5e6b4b0d3255bfef95601890afd80709");
         assert_eq!(Digest::parse(digest.to_string().to_uppercase().as_bytes()), Some(digest));
         assert_eq!(Digest::parse(b"da39"), None);
-        assert_eq!(Digest::parse(&[b'g'; 40]), None);
+        for at in 0..40 {
+            let mut text = [b'f'; 40];
+            assert!(Digest::parse(&text).is_some());
+            text[at] = b'g';
+            assert_eq!(Digest::parse(&text), None);
+        }
     }
 }
