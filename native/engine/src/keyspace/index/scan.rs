@@ -196,6 +196,7 @@ impl Index {
     /// [`Index::scan`] of the whole range that begins at `cursor`, which is at most a table. That
     /// takes its slots in the order of memory, at a fraction of the cost of steps.
     pub(crate) fn scan_range(&self, cursor: u64, mut visit: impl FnMut(Slot)) -> (u64, usize) {
+        watchdog::progress();
         let Some(directory) = self.directory() else { return (0, 0) };
         let mut at = Cursor::decode(cursor);
         at.depth = at.depth.max(self.table_with(directory, at.start).depth().min(MAX_DEPTH));
