@@ -83,10 +83,10 @@ fn run() -> Result<(), Failure> {
         seconds: options.number("seconds")?.unwrap_or(1).max(1) as f64,
     };
     let has_other_mode =
-        measurement.replay || options.has("port") || options.text("durability") == Some("quorum");
+        measurement.replay || options.has("port") || options.text("durability") == Some("async");
     let names = options.text("replay").or(options.text("only")).unwrap_or_default();
     if has_other_mode && names.split(',').any(|name| name == patterns::NAME) {
-        return Err("the patterns cannot run with --replay, --port or --durability quorum".into());
+        return Err("the patterns cannot run with --replay, --port or --durability async".into());
     }
     if let Some(port) = options.number("port")? {
         return measurement.on_running_server(u16::try_from(port)?);

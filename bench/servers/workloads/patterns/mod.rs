@@ -20,8 +20,8 @@ use table::{Command, PATTERNS, Pattern, Scale};
 /// The name that selects the patterns among the workloads.
 pub const NAME: &str = "patterns";
 
-/// Both servers have written everything to disk after this time.
-const SYNC_WAIT: Duration = Duration::from_millis(1_200);
+/// Leaves the background work that follows the loading of data out of the measurement.
+const SETTLING_TIME: Duration = Duration::from_secs(1);
 /// Few enough that their replies fit into the socket's buffers.
 const MAX_UNANSWERED_COMMANDS: usize = 1_000;
 /// Idle connections are opened in steps that fit into the listener's backlog.
@@ -43,10 +43,10 @@ pub fn compare(
     duration: Duration,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let mut ours = Settings::new(options.product("server"), Durability::Soon, Default::default());
+    let mut ours = Settings::new(options.product("server"), Durability::Synced, Default::default());
     ours.shards = options.number("shards")?.unwrap_or(0).try_into()?;
     ours.more.extend(options.text("io").map(|io| ("FERRICSTORE_IO".into(), io.into())));
-    let contestants = [ours, peers(options, Durability::Soon).swap_remove(0)];
+    let contestants = [ours, peers(options, Durability::Synced).swap_remove(0)];
     let mut names = [String::new(), String::new()];
     let mut rows = Vec::new();
     for pattern in PATTERNS {
@@ -73,7 +73,7 @@ pub fn compare(
             rows.push(row);
         }
     }
-    report.section("Patterns: FerricStore `async`, peer `appendfsync everysec`");
+    report.section("Patterns: FerricStore `quorum`, peer `appendfsync always`");
     report.paragraph(&format!("{}. The figures are per operation.", names.join(" beside ")));
     report.table(&["pattern", "CPU, µs", "peer", "bytes written", "peer"], &rows);
     Ok(())
@@ -112,7 +112,7 @@ fn measure(
     if let Some(refusal) = send(&mut client, &(pattern.data)(size))? {
         return Ok(Err(refusal));
     }
-    thread::sleep(SYNC_WAIT);
+    thread::sleep(SETTLING_TIME);
     let mut costs = Vec::new();
     let mut next = 0;
     for _ in 0..runs {
@@ -129,7 +129,6 @@ fn measure(
             next += pattern.depth;
         }
         let cpu = cpu_seconds(server.pid())? - cpu_before;
-        thread::sleep(SYNC_WAIT);
         let written = written_bytes(server.pid())? - written_before;
         let count = ((next - first) * if pattern.scale == Scale::Batch { size } else { 1 }) as f64;
         costs.push(Cost { cpu_us: cpu * 1e6 / count, bytes: written as f64 / count });
