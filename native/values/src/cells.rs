@@ -8,16 +8,14 @@ use std::sync::Arc;
 
 use ferric_engine::{Image, Malformed};
 
+use super::shared_vec::SharedVec;
 use super::wire::{Reader, put_number};
 
 /// Bytes of a chunk. A cell never straddles two.
 pub const CHUNK: usize = 4096;
 
-/// Chunks per group. A snapshot copies one pointer per group.
+/// Chunks per group. A group that was never written takes no memory either.
 const GROUP: usize = 256;
-
-/// A group's chunks; one that is missing is all zeros.
-type Group = Vec<Option<Arc<[u8]>>>;
 
 /// The chunk that readers get in place of a missing one.
 static ZEROS: [u8; CHUNK] = [0; CHUNK];
@@ -26,16 +24,18 @@ static ZEROS: [u8; CHUNK] = [0; CHUNK];
 #[derive(Clone)]
 pub struct Cells {
     len: usize,
-    groups: Vec<Option<Arc<Group>>>,
+    /// One that is missing is all zeros.
+    chunks: SharedVec<Option<Arc<[u8]>>, GROUP>,
     /// Total size of the allocated chunks, in bytes.
     written: usize,
+    /// The number of groups with such a chunk.
+    written_groups: usize,
 }
 
 impl Cells {
     /// `len` bytes of zeros.
     pub fn new(len: usize) -> Cells {
-        let groups = len.div_ceil(CHUNK).div_ceil(GROUP);
-        Cells { len, groups: vec![None; groups], written: 0 }
+        Cells { len, chunks: SharedVec::repeat(None, chunks(len)), written: 0, written_groups: 0 }
     }
 
     /// Its length in bytes.
@@ -50,13 +50,13 @@ impl Cells {
 
     /// Memory that it takes, in bytes.
     pub fn heap_bytes(&self) -> usize {
-        let groups = self.groups.iter().flatten().count() * GROUP * size_of::<Option<Arc<[u8]>>>();
-        self.written + groups + self.groups.capacity() * size_of::<Option<Arc<Group>>>()
+        let groups = self.written_groups * GROUP * size_of::<Option<Arc<[u8]>>>();
+        self.written + groups + self.chunks.group_count() * size_of::<usize>()
     }
 
     /// Approximate image length, in bytes.
     pub fn image_len(&self) -> usize {
-        self.written + self.groups.len()
+        self.written + self.chunks.group_count()
     }
 
     /// Read access.
@@ -65,16 +65,17 @@ impl Cells {
     }
 
     fn chunk(&self, number: usize) -> Option<&[u8]> {
-        self.groups[number / GROUP].as_ref()?[number % GROUP].as_deref()
+        self.chunks[number].as_deref()
     }
 
     fn chunk_mut(&mut self, number: usize) -> &mut [u8] {
-        let chunks = chunks(self.len);
-        let first = number / GROUP * GROUP;
-        let group = self.groups[number / GROUP]
-            .get_or_insert_with(|| Arc::new(vec![None; GROUP.min(chunks - first)]));
+        if self.chunks[number].is_none() {
+            let first = number / GROUP * GROUP;
+            let mut group = self.chunks.range(first..self.chunks.len().min(first + GROUP));
+            self.written_groups += usize::from(group.all(Option::is_none));
+        }
         let len = chunk_len(self.len, number);
-        let chunk = Arc::make_mut(group)[number % GROUP].get_or_insert_with(|| {
+        let chunk = self.chunks[number].get_or_insert_with(|| {
             self.written += len;
             Arc::from(&ZEROS[..len])
         });

@@ -61,6 +61,7 @@ impl Shape {
 }
 
 /// A count-min sketch.
+#[derive(Clone)]
 pub struct CountMin {
     shape: Shape,
     /// Sum of all increments.
@@ -98,6 +99,10 @@ impl Object for CountMin {
 
     fn image_len(&self) -> usize {
         self.counters.image_len() + size_of::<CountMin>()
+    }
+
+    fn snapshot(&self) -> Option<Box<dyn Object>> {
+        Some(Box::new(self.clone()))
     }
 
     fn freeze(&self) -> Box<dyn Image> {

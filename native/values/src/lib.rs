@@ -25,6 +25,7 @@ pub mod registry;
 pub mod rng;
 pub mod seed;
 pub mod set;
+mod shared_vec;
 mod short_bytes;
 pub mod sorted;
 pub mod stream;

@@ -118,6 +118,7 @@ impl Hash {
 }
 
 /// A Bloom filter.
+#[derive(Clone)]
 pub struct Bloom {
     growth: u32,
     layers: Vec<(Layer, Cells)>,
@@ -202,6 +203,10 @@ impl Object for Bloom {
 
     fn image_len(&self) -> usize {
         self.layers.iter().map(|(_, cells)| cells.image_len() + size_of::<Layer>()).sum()
+    }
+
+    fn snapshot(&self) -> Option<Box<dyn Object>> {
+        Some(Box::new(self.clone()))
     }
 
     fn freeze(&self) -> Box<dyn Image> {

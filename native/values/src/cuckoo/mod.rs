@@ -114,6 +114,7 @@ fn bucket(home: u64, buckets: u64, bucket_size: u8) -> std::ops::Range<usize> {
 }
 
 /// A cuckoo filter.
+#[derive(Clone)]
 pub struct Cuckoo {
     shape: Shape,
     items: u64,
@@ -210,6 +211,10 @@ impl Object for Cuckoo {
 
     fn image_len(&self) -> usize {
         self.layers.iter().map(Cells::image_len).sum::<usize>() + size_of::<Shape>()
+    }
+
+    fn snapshot(&self) -> Option<Box<dyn Object>> {
+        Some(Box::new(self.clone()))
     }
 
     fn freeze(&self) -> Box<dyn Image> {

@@ -63,6 +63,8 @@ use block::{Block, Leaf, Size};
 pub use delta::{Delta, each_change};
 use spans::Spans;
 
+use crate::shared_vec::SharedVec;
+
 /// Number of sections.
 const SECTIONS: usize = 2;
 
@@ -72,7 +74,7 @@ pub struct Map {
     /// The family of its pages; 0 until it has had one.
     family: u64,
     /// Never empty. The first key of the first one is empty.
-    blocks: Vec<Slot>,
+    blocks: SharedVec<Slot>,
     spans: Spans,
     lens: [usize; SECTIONS],
     /// The sum of the blocks' sizes.
@@ -130,7 +132,8 @@ impl Default for Map {
 impl Map {
     fn of_blocks(family: u64, lens: [usize; SECTIONS], blocks: Vec<Block>) -> Map {
         let (spans, size, dirty, rewritten) = Default::default();
-        let mut map = Map { family, blocks: Vec::new(), spans, lens, size, dirty, rewritten };
+        let mut map =
+            Map { family, blocks: SharedVec::default(), spans, lens, size, dirty, rewritten };
         map.replace_blocks(0..0, blocks);
         map
     }
@@ -169,9 +172,10 @@ impl Map {
     /// The position of the block that a key belongs to.
     fn block_of(&self, key: &[u8]) -> usize {
         let wanted = prefix(key);
-        self.blocks[1..].partition_point(|slot| {
+        let after = self.blocks.partition_point(|slot| {
             slot.prefix < wanted || slot.prefix == wanted && slot.block.first_key(0) <= key
-        })
+        });
+        after.saturating_sub(1)
     }
 
     fn place_of(&self, key: &[u8]) -> Place {
@@ -181,7 +185,7 @@ impl Map {
 
     /// Puts `blocks` in place of those at `range`.
     fn replace_blocks(&mut self, range: Range<usize>, blocks: Vec<Block>) {
-        for slot in &self.blocks[range.clone()] {
+        for slot in self.blocks.range(range.clone()) {
             self.size = self.size - slot.block.size();
             self.dirty.total -= slot.dirty;
             self.dirty.stale -= slot.stale;
@@ -195,12 +199,14 @@ impl Map {
             self.dirty.stale += stale;
             Slot { prefix, len, dirty, emptied, stale, block: Arc::new(block) }
         });
-        let slots: Vec<Slot> = slots.collect();
-        let (at, is_one_for_one) = (range.start, range.len() == 1 && slots.len() == 1);
-        let old = self.blocks.splice(range, slots).last();
-        match old.filter(|_| is_one_for_one) {
-            Some(old) => self.spans.update(&self.blocks, at, (old.len, old.density())),
-            None => self.spans.rebuild_from(&self.blocks, at),
+        let mut slots: Vec<Slot> = slots.collect();
+        let at = range.start;
+        if let (1, [slot]) = (range.len(), &mut slots[..]) {
+            std::mem::swap(&mut self.blocks[at], slot);
+            self.spans.update(&self.blocks, at, (slot.len, slot.density()));
+        } else {
+            self.blocks.splice(range, slots);
+            self.spans.rebuild_from(&self.blocks, at);
         }
         self.dirty.densest = self.spans.max_density();
     }

@@ -2,6 +2,9 @@
 //! rank and each step of writing back would otherwise visit them all.
 
 use super::Slot;
+use crate::shared_vec::SharedVec;
+
+type Slots = SharedVec<Slot>;
 
 /// A span has 128 blocks.
 pub(super) const DEFAULT_SHIFT: u8 = 7;
@@ -15,9 +18,11 @@ struct Span {
 }
 
 impl Span {
-    fn of(slots: &[Slot]) -> Span {
-        let len = slots.iter().map(|slot| slot.len).sum();
-        Span { len, densest: slots.iter().map(Slot::density).max().unwrap_or(0) }
+    fn of<'s>(slots: impl Iterator<Item = &'s Slot>) -> Span {
+        slots.fold(Span { len: 0, densest: 0 }, |span, slot| Span {
+            len: span.len + slot.len,
+            densest: span.densest.max(slot.density()),
+        })
     }
 }
 
@@ -40,20 +45,25 @@ impl Spans {
         Spans { spans: Vec::new(), shift }
     }
 
-    fn slots_of<'s>(&self, slots: &'s [Slot], span: usize) -> &'s [Slot] {
-        &slots[span << self.shift..slots.len().min((span + 1) << self.shift)]
+    fn slots_of<'s>(
+        &self,
+        slots: &'s Slots,
+        span: usize,
+    ) -> impl DoubleEndedIterator<Item = &'s Slot> + ExactSizeIterator {
+        slots.range(span << self.shift..slots.len().min((span + 1) << self.shift))
     }
 
     /// Notes that the blocks from `at` on have moved.
-    pub(super) fn rebuild_from(&mut self, slots: &[Slot], at: usize) {
+    pub(super) fn rebuild_from(&mut self, slots: &Slots, at: usize) {
         self.spans.truncate(at >> self.shift);
-        self.spans
-            .extend(slots[at >> self.shift << self.shift..].chunks(1 << self.shift).map(Span::of));
+        for span in at >> self.shift..slots.len().div_ceil(1 << self.shift) {
+            self.spans.push(Span::of(self.slots_of(slots, span)));
+        }
     }
 
     /// Notes that the block at `at` had `len` entries and this density before a change.
     #[inline]
-    pub(super) fn update(&mut self, slots: &[Slot], at: usize, (len, density): (usize, usize)) {
+    pub(super) fn update(&mut self, slots: &Slots, at: usize, (len, density): (usize, usize)) {
         let (span, slot) = (&mut self.spans[at >> self.shift], &slots[at]);
         if density == span.densest && slot.density() < density {
             self.spans[at >> self.shift] = Span::of(self.slots_of(slots, at >> self.shift));
@@ -69,32 +79,29 @@ impl Spans {
     }
 
     /// The position of the last block with the greatest density, if any has changes.
-    pub(super) fn densest(&self, slots: &[Slot]) -> Option<usize> {
+    pub(super) fn densest(&self, slots: &Slots) -> Option<usize> {
         let max = Some(self.max_density()).filter(|&max| max > 0)?;
         let span = self.spans.iter().rposition(|span| span.densest == max)?;
         Some(
             (span << self.shift)
-                + self.slots_of(slots, span).iter().rposition(|it| it.density() == max)?,
+                + self.slots_of(slots, span).rposition(|it| it.density() == max)?,
         )
     }
 
     /// The number of entries before the block at `at`.
-    pub(super) fn len_before(&self, slots: &[Slot], at: usize) -> usize {
+    pub(super) fn len_before(&self, slots: &Slots, at: usize) -> usize {
         self.spans[..at >> self.shift].iter().map(|span| span.len).sum::<usize>()
-            + slots[at >> self.shift << self.shift..at].iter().map(|slot| slot.len).sum::<usize>()
+            + slots.range(at >> self.shift << self.shift..at).map(|slot| slot.len).sum::<usize>()
     }
 
     /// The position of the first block that `passes` rejects. It is given the lengths of spans, and
     /// then those of the blocks in the span that it has rejected.
     pub(super) fn position(
         &self,
-        slots: &[Slot],
+        slots: &Slots,
         passes: &mut impl FnMut(usize) -> bool,
     ) -> Option<usize> {
         let span = self.spans.iter().position(|span| !passes(span.len))?;
-        Some(
-            (span << self.shift)
-                + self.slots_of(slots, span).iter().position(|slot| !passes(slot.len))?,
-        )
+        Some((span << self.shift) + self.slots_of(slots, span).position(|slot| !passes(slot.len))?)
     }
 }

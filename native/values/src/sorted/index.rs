@@ -4,13 +4,13 @@
 //! takes 8 bytes regardless of the member's length.
 //!
 //! The table grows and shrinks by one segment at a time (linear hashing; Litwin, "Linear hashing: a
-//! new tool for file and table addressing", 1980), so no change moves more than a segment. Groups
-//! of segments are shared with clones, copy on write.
-
-use std::sync::Arc;
+//! new tool for file and table addressing", 1980), so no change moves more than a segment.
+//! Segments are shared with clones, copy on write.
 
 use ferric_engine::{prefetch, prefetch_all};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::shared_vec::SharedVec;
 
 /// Average entries per segment above which another segment is added.
 const LOAD: usize = 20;
@@ -34,74 +34,17 @@ struct Pointer {
 /// The pointers whose tags have the same low bits.
 type Segment = Vec<Pointer>;
 
-/// Maps tags to leaves. A clone shares the groups, which costs a few hundred reference counts for a
-/// million entries.
+/// Maps tags to leaves.
 #[derive(Clone, Debug)]
 pub struct Index {
-    segments: Segments,
+    segments: SharedVec<Segment, GROUP>,
     len: usize,
-}
-
-/// Segments by number.
-#[derive(Clone, Debug)]
-struct Segments {
-    groups: Vec<Arc<[Segment; GROUP]>>,
-    count: usize,
-}
-
-impl Segments {
-    fn of(count: usize) -> Segments {
-        let groups = (0..count.div_ceil(GROUP)).map(|_| Segments::group()).collect();
-        Segments { groups, count }
-    }
-
-    fn group() -> Arc<[Segment; GROUP]> {
-        Arc::new([const { Segment::new() }; GROUP])
-    }
-
-    #[inline]
-    fn len(&self) -> usize {
-        self.count
-    }
-
-    #[inline]
-    fn get(&self, at: usize) -> &Segment {
-        &self.groups[at / GROUP][at % GROUP]
-    }
-
-    #[inline]
-    fn get_mut(&mut self, at: usize) -> &mut Segment {
-        &mut Arc::make_mut(&mut self.groups[at / GROUP])[at % GROUP]
-    }
-
-    fn push(&mut self, segment: Segment) {
-        if self.count == self.groups.len() * GROUP {
-            self.groups.push(Segments::group());
-        }
-        self.count += 1;
-        *self.get_mut(self.count - 1) = segment;
-    }
-
-    /// Removes the last segment, which must exist.
-    fn pop(&mut self) -> Segment {
-        let last = std::mem::take(self.get_mut(self.count - 1));
-        self.count -= 1;
-        self.groups.truncate(self.count.div_ceil(GROUP));
-        if self.groups.capacity() > self.groups.len() * 2 {
-            self.groups.shrink_to_fit();
-        }
-        last
-    }
-
-    fn iter(&self) -> impl Iterator<Item = &Segment> {
-        self.groups.iter().flat_map(|group| group.iter()).take(self.count)
-    }
 }
 
 impl Index {
     /// An empty index that expects `len` entries.
     pub fn with_capacity(len: usize) -> Index {
-        Index { segments: Segments::of(len.div_ceil(LOAD).max(1)), len: 0 }
+        Index { segments: SharedVec::repeat(Segment::new(), len.div_ceil(LOAD).max(1)), len: 0 }
     }
 
     /// The segment for a tag, chosen by as many low bits as the segment count allows.
@@ -116,13 +59,13 @@ impl Index {
     /// The leaves that may hold a member with this tag.
     #[inline]
     pub fn leaves(&self, tag: u32) -> impl Iterator<Item = u32> {
-        let segment = self.segments.get(self.segment(tag)).iter();
+        let segment = self.segments[self.segment(tag)].iter();
         segment.filter(move |pointer| pointer.tag == tag).map(|pointer| pointer.leaf)
     }
 
     /// Prefetches the segments of these tags.
     pub fn prefetch(&self, tags: &[u32]) {
-        let segments = tags.iter().map(|&tag| self.segments.get(self.segment(tag)));
+        let segments = tags.iter().map(|&tag| &self.segments[self.segment(tag)]);
         segments.clone().for_each(|segment| prefetch(segment));
         segments.for_each(|segment| prefetch_all(segment));
     }
@@ -130,7 +73,7 @@ impl Index {
     /// Records a member's leaf.
     pub fn insert(&mut self, tag: u32, leaf: u32) {
         let at = self.segment(tag);
-        push(self.segments.get_mut(at), Pointer { tag, leaf });
+        push(&mut self.segments[at], Pointer { tag, leaf });
         self.len += 1;
         if self.len > self.segments.len() * LOAD {
             self.grow();
@@ -140,7 +83,7 @@ impl Index {
     /// Records that a member has moved to another leaf.
     pub fn relocate(&mut self, tag: u32, from: u32, to: u32) {
         let at = self.segment(tag);
-        let mut pointers = self.segments.get_mut(at).iter_mut();
+        let mut pointers = self.segments[at].iter_mut();
         if let Some(found) = pointers.find(|pointer| **pointer == Pointer { tag, leaf: from }) {
             found.leaf = to;
         }
@@ -149,7 +92,7 @@ impl Index {
     /// Removes a member.
     pub fn remove(&mut self, tag: u32, leaf: u32) {
         let at = self.segment(tag);
-        let segment = self.segments.get_mut(at);
+        let segment = &mut self.segments[at];
         if let Some(found) = segment.iter().position(|other| *other == Pointer { tag, leaf }) {
             segment.swap_remove(found);
             self.len -= 1;
@@ -163,7 +106,7 @@ impl Index {
     fn grow(&mut self) {
         let new = self.segments.len();
         let bit = 1usize << new.ilog2();
-        let old = self.segments.get_mut(new ^ bit);
+        let old = &mut self.segments[new ^ bit];
         let moved: Vec<Pointer> = old.extract_if(.., |p| p.tag as usize & bit != 0).collect();
         old.shrink_to_fit();
         self.segments.push(moved);
@@ -171,9 +114,9 @@ impl Index {
 
     /// Removes the last segment and returns its entries to the one it was split from.
     fn shrink(&mut self) {
-        let last = self.segments.pop();
+        let last = self.segments.pop().unwrap_or_default();
         let at = self.segments.len();
-        self.segments.get_mut(at ^ (1 << at.ilog2())).extend(last);
+        self.segments[at ^ (1 << at.ilog2())].extend(last);
     }
 
     /// The tags and leaves of one part of the entries, and the next cursor; 0 after the last part.
@@ -188,7 +131,7 @@ impl Index {
         let divided = at >> level == 1 || at + (1 << level) < count;
         let bits = level + u32::from(divided);
         let end = u64::from((at as u32).reverse_bits()) + (1u64 << (u32::BITS - bits));
-        let segment = self.segments.get(at).iter().map(|pointer| (pointer.tag, pointer.leaf));
+        let segment = self.segments[at].iter().map(|pointer| (pointer.tag, pointer.leaf));
         (segment, end as u32)
     }
 
@@ -209,7 +152,8 @@ impl Index {
 
     /// Memory that it takes, in bytes.
     pub fn heap_bytes(&self) -> usize {
-        self.segments.groups.len() * size_of::<[Segment; GROUP]>() + self.len * size_of::<Pointer>()
+        self.segments.group_count() * size_of::<[Segment; GROUP]>()
+            + self.len * size_of::<Pointer>()
     }
 }
 

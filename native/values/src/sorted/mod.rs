@@ -9,7 +9,6 @@ mod decoder;
 pub(crate) mod delta;
 mod index;
 mod leaf;
-mod nodes;
 mod packed;
 pub(crate) mod paged;
 mod score;

@@ -17,7 +17,7 @@ use super::bound::Bound;
 use super::branch::{Branch, Child};
 use super::index::{self, Index};
 use super::leaf::Leaf;
-use super::nodes::Nodes;
+use crate::shared_vec::SharedVec;
 
 /// Approximate memory overhead per leaf, including branches, in bytes.
 const LEAF_BYTES: usize = 256;
@@ -27,14 +27,13 @@ const ENTRY_BYTES: usize = 18;
 
 /// A sorted set.
 ///
-/// Nodes are addressed by number. Leaves, node groups and index groups are shared with frozen
-/// images and clones, copy on write.
+/// Nodes are addressed by number. They are shared with frozen images and clones, copy on write.
 #[derive(Clone, Debug)]
 pub struct Tree {
-    leaves: Nodes<Arc<Leaf>>,
-    free_leaves: Vec<u32>,
-    branches: Nodes<Branch>,
-    free_branches: Vec<u32>,
+    leaves: SharedVec<Arc<Leaf>>,
+    free_leaves: SharedVec<u32>,
+    branches: SharedVec<Branch>,
+    free_branches: SharedVec<u32>,
     /// Number of the topmost node: a leaf if `height` is 0, or else a branch.
     root: u32,
     /// Number of branch levels, including the root.

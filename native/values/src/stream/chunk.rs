@@ -22,7 +22,7 @@ use std::sync::Arc;
 use ferric_engine::Malformed;
 
 use super::Id;
-use super::runs::Ordered;
+use super::runs::{Ordered, SHORT_RUN};
 use super::slice::Slice;
 use super::word::{Word, listpack_int, skip_words, take_words};
 use crate::wire::{Reader, put_number};
@@ -150,11 +150,12 @@ impl Clone for Chunk {
 }
 
 impl Ordered for Arc<Chunk> {
-    /// Short, because copying a run updates each chunk's reference count.
-    const MAX_RUN: usize = 32;
+    type Key = Id;
+    type OwnedKey = Id;
+    const MAX_RUN: usize = SHORT_RUN;
 
-    fn id(&self) -> Id {
-        self.head.first
+    fn key(&self) -> &Id {
+        &self.head.first
     }
 }
 

@@ -8,14 +8,13 @@ mod read;
 mod span;
 mod write_back;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use ferric_engine::Malformed;
 
 use super::Id;
-use super::runs::{Ordered, Runs};
+use super::runs::{Named, Numbered, Ordered, Runs};
 pub use idle::IdleEntries;
 use paged::SpanTotals;
 pub use read::{Cursor, Fetched, Located, PendingRange};
@@ -53,8 +52,11 @@ impl Pending {
 }
 
 impl Ordered for Pending {
-    fn id(&self) -> Id {
-        self.id
+    type Key = Id;
+    type OwnedKey = Id;
+
+    fn key(&self) -> &Id {
+        &self.id
     }
 }
 
@@ -93,11 +95,11 @@ pub struct Group {
     spans: Runs<Arc<Span>>,
     totals: SpanTotals,
     paged_released: usize,
-    names: BTreeMap<Name, u32>,
-    /// The consumers by number. A vacated slot stays until another consumer takes it.
-    consumers: Vec<Option<Arc<Consumer>>>,
-    /// Vacated slots. Some may since have been reused or truncated.
-    free: Vec<u32>,
+    /// The consumers' numbers by name, and the consumers by number.
+    names: Runs<Named<u32>>,
+    consumers: Runs<Numbered<Arc<Consumer>>>,
+    /// The unused numbers below the greatest one in use.
+    free: Runs<Numbered<()>>,
     /// The number of resident released entries, and the next position in release order.
     released: usize,
     next_release: u64,
@@ -155,7 +157,7 @@ impl Group {
 
     /// The consumers in the order of their names.
     pub fn consumers(&self) -> impl Iterator<Item = &Consumer> {
-        self.names.values().filter_map(|&number| self.consumer(number))
+        self.names.iter().filter_map(|named| self.consumer(named.value))
     }
 
     /// Number of consumers.
@@ -165,17 +167,19 @@ impl Group {
 
     /// The consumers by number, for [`Pending::owner`]; `None` where there is none.
     pub fn slots(&self) -> impl Iterator<Item = Option<&Consumer>> {
-        self.consumers.iter().map(Option::as_deref)
+        let end = self.consumers.last().map_or(0, |last| last.number + 1);
+        let mut consumers = self.consumers.iter().peekable();
+        (0..end).map(move |number| Some(&*consumers.next_if(|it| it.number == number)?.value))
     }
 
     /// The consumer with this number.
     pub fn consumer(&self, number: u32) -> Option<&Consumer> {
-        self.consumers.get(number as usize)?.as_deref()
+        Some(&self.consumers.get(u64::from(number))?.value)
     }
 
     /// The number of the consumer with this name.
     pub fn number(&self, name: &[u8]) -> Option<u32> {
-        self.names.get(name).copied()
+        Some(self.names.get(name)?.value)
     }
 
     /// The consumer with this name.
@@ -202,30 +206,19 @@ impl Group {
         let name: Name = name.into();
         let pending = Runs::default();
         let consumer = Consumer { name: name.clone(), seen_ms, active_ms, pending, paged: 0 };
-        let number = self.free_slot();
+        let number = self.free.first().map_or(self.consumers.len() as u64, |free| free.number);
         let number32 = u32::try_from(number).map_err(|_| Malformed)?;
-        match self.consumers.get_mut(number) {
-            Some(place) => *place = Some(Arc::new(consumer)),
-            None => self.consumers.push(Some(Arc::new(consumer))),
-        }
-        self.names.insert(name, number32);
+        self.free.remove(number);
+        self.consumers.insert(Numbered { number, value: Arc::new(consumer) });
+        self.names.insert(Named { name, value: number32 });
         Ok(number32)
-    }
-
-    /// A vacant slot, or the one after the last.
-    fn free_slot(&mut self) -> usize {
-        while let Some(place) = self.free.pop() {
-            if matches!(self.consumers.get(place as usize), Some(None)) {
-                return place as usize;
-            }
-        }
-        self.consumers.len()
     }
 
     /// Removes a consumer and its pending entries.
     pub fn drop_consumer(&mut self, name: &[u8]) {
-        let Some(number) = self.names.remove(name) else { return };
-        let Some(consumer) = self.consumers.get_mut(number as usize).and_then(Option::take) else {
+        let Some(Named { value: number, .. }) = self.names.remove(name) else { return };
+        let Some(Numbered { value: consumer, .. }) = self.consumers.remove(u64::from(number))
+        else {
             return;
         };
         if consumer.pending.len() < self.pending.len() / LOOKUP_COST {
@@ -238,8 +231,11 @@ impl Group {
         if consumer.paged > 0 {
             self.drop_paged_of(number);
         }
-        self.free.push(number);
-        while self.consumers.pop_if(|place| place.is_none()).is_some() {}
+        self.free.insert(Numbered { number: number.into(), value: () });
+        let greatest = self.consumers.last().map(|last| last.number);
+        while let Some(last) = self.free.last().filter(|last| Some(last.number) > greatest) {
+            self.free.remove(last.number);
+        }
     }
 
     /// Records a delivery, taking the entry from its previous owner.
@@ -302,7 +298,7 @@ impl Group {
     }
 
     fn consumer_mut(&mut self, number: u32) -> Option<&mut Consumer> {
-        self.consumers.get_mut(number as usize)?.as_mut().map(Arc::make_mut)
+        Some(Arc::make_mut(&mut self.consumers.get_mut(u64::from(number))?.value))
     }
 }
 

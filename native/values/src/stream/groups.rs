@@ -1,15 +1,15 @@
 //! The consumer groups of a stream.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::runs::{Named, Runs};
 use super::{Group, Name};
 
 /// Groups by name, with running totals of their sizes. Every change of the stream reads the totals,
 /// and its cost must not grow with the number of groups.
 #[derive(Clone, Default)]
 pub(super) struct Groups {
-    by_name: BTreeMap<Name, Arc<Group>>,
+    by_name: Runs<Named<Arc<Group>>>,
     sizes: Sizes,
     /// The family of the groups' pages, while they have any.
     family: u64,
@@ -41,12 +41,12 @@ impl Sizes {
 impl Groups {
     /// The groups in the order of their names.
     pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = (&Name, &Arc<Group>)> {
-        self.by_name.iter()
+        self.by_name.counted().map(|group| (&group.name, &group.value))
     }
 
     /// The group with this name.
     pub(super) fn get(&self, name: &[u8]) -> Option<&Group> {
-        self.by_name.get(name).map(|group| &**group)
+        self.by_name.get(name).map(|group| &*group.value)
     }
 
     /// Approximate memory use, in bytes.
@@ -80,14 +80,14 @@ impl Groups {
         if new.paged > 0 {
             self.family = group.family();
         }
-        let old = self.by_name.insert(name, Arc::new(group));
-        self.sizes.replace(old.as_deref().map(Sizes::of).unwrap_or_default(), new);
+        let old = self.by_name.insert(Named { name, value: Arc::new(group) });
+        self.sizes.replace(old.map(|old| Sizes::of(&old.value)).unwrap_or_default(), new);
     }
 
     /// Removes a group.
     pub(super) fn remove(&mut self, name: &[u8]) {
         if let Some(old) = self.by_name.remove(name) {
-            self.sizes.replace(Sizes::of(&old), Sizes::default());
+            self.sizes.replace(Sizes::of(&old.value), Sizes::default());
         }
     }
 
@@ -97,7 +97,7 @@ impl Groups {
         name: &[u8],
         change: impl FnOnce(&mut Group) -> R,
     ) -> Option<R> {
-        let group = Arc::make_mut(self.by_name.get_mut(name)?);
+        let group = Arc::make_mut(&mut self.by_name.get_mut(name)?.value);
         let old = Sizes::of(group);
         let result = change(group);
         let new = Sizes::of(group);

@@ -8,13 +8,10 @@
 //! A record is valid until its entry's ID is older than the duration. Readers check that against
 //! their clock. Only deltas remove records from memory, so all replicas hold the same ones.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Bound;
-use std::sync::Arc;
-
 use ferric_engine::Malformed;
 
 use super::delta::{put_id, read_id};
+use super::runs::{Named, Numbered, Ordered, Runs, SHORT_RUN};
 use super::{Id, Name};
 use crate::wire::{Reader, put_bytes, put_number};
 
@@ -43,25 +40,62 @@ impl Retention {
 /// The records of one producer: names that it gave to entries, with the entries' IDs.
 #[derive(Clone, Default)]
 pub struct Producer {
-    order: VecDeque<(Name, Id)>,
-    by_name: BTreeMap<Name, Id>,
+    /// The records, numbered in the order in which they were made.
+    order: Runs<Numbered<(Name, Id)>>,
+    numbers: Runs<Named<u64>>,
 }
 
 impl Producer {
     /// The records, the oldest first.
     pub fn records(&self) -> impl ExactSizeIterator<Item = &(Name, Id)> {
-        self.order.iter()
+        self.order.counted().map(|record| &record.value)
     }
 
     fn oldest_ms(&self) -> Option<u64> {
-        self.order.front().map(|(_, id)| id.ms)
+        let (_, id) = &self.order.first()?.value;
+        Some(id.ms)
     }
 
-    /// Removes a record and returns the length of its name.
-    fn remove(&mut self, at: usize) -> usize {
-        let Some((name, _)) = self.order.remove(at) else { return 0 };
-        self.by_name.remove(&name);
+    fn get(&self, name: &[u8]) -> Option<Id> {
+        let (_, id) = &self.order.get(self.numbers.get(name)?.value)?.value;
+        Some(*id)
+    }
+
+    /// Adds a record with a new name.
+    fn push(&mut self, name: Name, id: Id) {
+        let number = self.order.last().map_or(0, |last| last.number + 1);
+        self.numbers.insert(Named { name: name.clone(), value: number });
+        self.order.insert(Numbered { number, value: (name, id) });
+    }
+
+    /// Removes a record, if there is one, and returns the length of its name.
+    fn remove(&mut self, name: &[u8]) -> usize {
+        let Some(named) = self.numbers.remove(name) else { return 0 };
+        self.order.remove(named.value);
         name.len()
+    }
+
+    /// [`Producer::remove`] for the oldest record.
+    fn remove_oldest(&mut self) -> usize {
+        let oldest = self.records().next().map(|(name, _)| name.clone());
+        oldest.map_or(0, |name| self.remove(&name))
+    }
+}
+
+/// A producer, with the time of its oldest record.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Age {
+    oldest_ms: u64,
+    producer: Name,
+}
+
+impl Ordered for Age {
+    type Key = Age;
+    type OwnedKey = Age;
+    const MAX_RUN: usize = SHORT_RUN;
+
+    fn key(&self) -> &Age {
+        self
     }
 }
 
@@ -74,9 +108,9 @@ pub struct Idempotence {
     pub added: u64,
     /// How many retries were ever recognised.
     pub duplicates: u64,
-    producers: BTreeMap<Name, Arc<Producer>>,
+    producers: Runs<Named<Producer>>,
     /// The producers by the time of their oldest record.
-    by_age: BTreeSet<(u64, Name)>,
+    by_age: Runs<Age>,
     records: usize,
     /// Total length of the names of all producers and records.
     name_bytes: usize,
@@ -99,12 +133,12 @@ impl Idempotence {
 
     /// The entry that a producer has added under this name, whether or not the record has expired.
     pub fn get(&self, producer: &[u8], name: &[u8]) -> Option<Id> {
-        self.producers.get(producer)?.by_name.get(name).copied()
+        self.producers.get(producer)?.value.get(name)
     }
 
     /// The producers in the order of their names.
     pub fn producers(&self) -> impl Iterator<Item = (&Name, &Producer)> {
-        self.producers.iter().map(|(name, producer)| (name, &**producer))
+        self.producers.iter().map(|producer| (&producer.name, &producer.value))
     }
 
     /// The number of records, including those that have expired.
@@ -114,7 +148,7 @@ impl Idempotence {
 
     /// Whether a record of an entry up to this time can be removed.
     pub fn has_older(&self, horizon_ms: u64) -> bool {
-        self.by_age.first().is_some_and(|(oldest_ms, _)| *oldest_ms <= horizon_ms)
+        self.by_age.first().is_some_and(|age| age.oldest_ms <= horizon_ms)
     }
 
     /// Approximate memory use, in bytes.
@@ -142,16 +176,10 @@ impl Idempotence {
         let max_size = self.retention.max_size;
         self.name_bytes += name.len();
         self.change(producer, |producer| {
-            let mut freed = 0;
-            if producer.by_name.contains_key(name) {
-                let at = producer.order.iter().position(|(other, _)| **other == *name);
-                freed += at.map_or(0, |at| producer.remove(at));
-            }
-            let name = Name::from(name);
-            producer.by_name.insert(name.clone(), id);
-            producer.order.push_back((name, id));
+            let mut freed = producer.remove(name);
+            producer.push(name.into(), id);
             if producer.order.len() as u64 > max_size {
-                freed += producer.remove(0);
+                freed += producer.remove_oldest();
             }
             freed
         });
@@ -160,32 +188,34 @@ impl Idempotence {
     /// Removes the oldest records of entries up to this time.
     pub(super) fn forget(&mut self, horizon_ms: u64) {
         for _ in 0..MAX_EXPIRED_PER_DELTA {
-            let oldest = self.by_age.first().filter(|(oldest_ms, _)| *oldest_ms <= horizon_ms);
-            let Some((_, producer)) = oldest.cloned() else { return };
-            self.change(&producer, |producer| producer.remove(0));
+            let oldest = self.by_age.first().filter(|age| age.oldest_ms <= horizon_ms);
+            let Some(Age { producer, .. }) = oldest.cloned() else { return };
+            self.change(&producer, Producer::remove_oldest);
         }
     }
 
     /// Changes a producer and maintains the index and totals. `change` returns the length of the
     /// names that it removes.
     fn change(&mut self, name: &[u8], change: impl FnOnce(&mut Producer) -> usize) {
-        let (name, mut shared) = self.producers.remove_entry(name).unwrap_or_else(|| {
+        if self.producers.get(name).is_none() {
             self.name_bytes += name.len();
-            (name.into(), Arc::default())
-        });
-        let producer = Arc::make_mut(&mut shared);
+            self.producers.insert(Named { name: name.into(), value: Producer::default() });
+        }
+        let Some(Named { name: shared, value: producer }) = self.producers.get_mut(name) else {
+            return;
+        };
+        let age = |oldest_ms| Age { oldest_ms, producer: shared.clone() };
         if let Some(oldest_ms) = producer.oldest_ms() {
-            self.by_age.remove(&(oldest_ms, name.clone()));
+            self.by_age.remove(age(oldest_ms));
         }
         self.records -= producer.order.len();
         self.name_bytes -= change(producer);
         self.records += producer.order.len();
-        match producer.oldest_ms() {
-            Some(oldest_ms) => {
-                self.by_age.insert((oldest_ms, name.clone()));
-                self.producers.insert(name, shared);
-            }
-            None => self.name_bytes -= name.len(),
+        if let Some(oldest_ms) = producer.oldest_ms() {
+            self.by_age.insert(age(oldest_ms));
+        } else {
+            self.name_bytes -= name.len();
+            self.producers.remove(name);
         }
     }
 
@@ -201,12 +231,12 @@ impl Idempotence {
 
     /// Writes the producer that follows `previous`, and returns its name; `None` after the last.
     pub(super) fn put_next(&self, out: &mut Vec<u8>, previous: Option<Name>) -> Option<Name> {
-        let from = previous.map_or(Bound::Unbounded, Bound::Excluded);
-        let (name, producer) = self.producers.range((from, Bound::Unbounded)).next()?;
+        let Named { name, value: producer } =
+            self.producers.run_after(previous.as_deref()).first()?;
         put_bytes(out, name);
         put_number(out, producer.order.len() as u64);
         let mut previous = Id::MIN;
-        for (name, id) in &producer.order {
+        for (name, id) in producer.records() {
             put_bytes(out, name);
             put_id(out, std::mem::replace(&mut previous, *id), *id);
         }

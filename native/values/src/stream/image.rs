@@ -22,6 +22,7 @@ use ferric_engine::{Image, Malformed};
 
 use super::chunk::{self, Chunk, Head};
 use super::delta::{put_id, read_id};
+use super::runs::Ordered;
 use super::{Group, Id, Idempotence, Name, Pending, Runs, State, Stream, is_same_family};
 use crate::wire::{Reader, put_bytes, put_number, put_signed};
 
@@ -162,14 +163,14 @@ fn numbers(group: &Group) -> Vec<u64> {
 /// How far an image has been written.
 enum Stage {
     Header,
-    /// The next run of chunks, and the next chunk in it.
-    Chunks(usize, usize),
+    /// The first ID of the last chunk written.
+    Chunks(Option<Id>),
     /// The next group.
     Group(usize),
-    /// The group, its next run of spans and the consumers' numbers.
-    Spans(usize, usize, Vec<u64>),
-    /// The group, its next run of pending entries, the last ID written and the consumers' numbers.
-    Pending(usize, usize, Id, Vec<u64>),
+    /// The group, the first ID of the last span written and the consumers' numbers.
+    Spans(usize, Option<Id>, Vec<u64>),
+    /// The group, the last pending entry written and the consumers' numbers.
+    Pending(usize, Option<Id>, Vec<u64>),
     /// The last producer written.
     Producers(Option<Name>),
     Done,
@@ -204,14 +205,13 @@ impl Frozen {
         match std::mem::replace(&mut self.stage, Stage::Header) {
             Stage::Header => {
                 put_header(out, self.state, self.chunks.len());
-                Some(Stage::Chunks(0, 0))
+                Some(Stage::Chunks(None))
             }
-            Stage::Chunks(run, at) => match self.chunks.run(run).map(|chunks| chunks.get(at)) {
-                Some(Some(chunk)) => {
+            Stage::Chunks(previous) => match self.chunks.run_after(previous.as_ref()).first() {
+                Some(chunk) => {
                     put_chunk(out, chunk.view());
-                    Some(Stage::Chunks(run, at + 1))
+                    Some(Stage::Chunks(Some(chunk.head().first)))
                 }
-                Some(None) => Some(Stage::Chunks(run + 1, 0)),
                 None => {
                     put_number(out, self.groups.len() as u64);
                     Some(Stage::Group(0))
@@ -223,32 +223,32 @@ impl Frozen {
                     return Some(Stage::Producers(None));
                 };
                 put_group(out, name, group);
-                Some(Stage::Spans(at, 0, numbers(group)))
+                Some(Stage::Spans(at, None, numbers(group)))
             }
-            Stage::Spans(at, run, numbers) => {
+            Stage::Spans(at, previous, numbers) => {
                 let (_, group) = self.groups.get(at)?;
-                let Some(spans) = group.spans().run(run) else {
+                let spans = group.spans().run_after(previous.as_ref());
+                let Some(last) = spans.last() else {
                     put_number(out, group.resident().len() as u64);
-                    return Some(Stage::Pending(at, 0, Id::MIN, numbers));
+                    return Some(Stage::Pending(at, None, numbers));
                 };
                 for span in spans {
                     span.put(out, |out, owner| put_owner(out, owner, &numbers));
                 }
-                Some(Stage::Spans(at, run + 1, numbers))
+                Some(Stage::Spans(at, Some(*last.key()), numbers))
             }
             Stage::Producers(previous) => {
                 Some(Stage::Producers(Some(self.idempotence.as_ref()?.put_next(out, previous)?)))
             }
             Stage::Done => None,
-            Stage::Pending(at, run, previous, numbers) => {
+            Stage::Pending(at, previous, numbers) => {
                 let (_, group) = self.groups.get(at)?;
-                match group.resident().run(run) {
-                    Some(pending) => {
-                        let last = put_pending(out, pending, previous, &numbers);
-                        Some(Stage::Pending(at, run + 1, last, numbers))
-                    }
-                    None => Some(Stage::Group(at + 1)),
+                let pending = group.resident().run_after(previous.as_ref());
+                if pending.is_empty() {
+                    return Some(Stage::Group(at + 1));
                 }
+                let last = put_pending(out, pending, previous.unwrap_or(Id::MIN), &numbers);
+                Some(Stage::Pending(at, Some(last), numbers))
             }
         }
     }

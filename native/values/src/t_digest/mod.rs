@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use ferric_engine::{Image, Malformed, Object};
 
+use super::shared_vec::SharedVec;
 use super::wire::{MAX_NUMBER, Reader, put_double, put_number};
 use super::{Collection, Kind};
 
@@ -44,7 +45,7 @@ pub struct TDigest {
     /// Centroids in order.
     merged: Arc<Vec<Node>>,
     /// Numbers that have not been joined yet.
-    buffer: Arc<Vec<Node>>,
+    buffer: SharedVec<Node>,
     min: f64,
     max: f64,
     merged_weight: u64,
@@ -62,7 +63,7 @@ impl TDigest {
         (1..=MAX_COMPRESSION).contains(&compression).then(|| TDigest {
             compression,
             merged: Arc::default(),
-            buffer: Arc::default(),
+            buffer: SharedVec::default(),
             min: f64::MAX,
             max: -f64::MAX,
             merged_weight: 0,
@@ -155,7 +156,7 @@ impl TDigest {
         }
         self.min = self.min.min(mean);
         self.max = self.max.max(mean);
-        Arc::make_mut(&mut self.buffer).push(Node { mean, weight });
+        self.buffer.push(Node { mean, weight });
         self.buffer_weight += weight;
         Ok(())
     }
@@ -180,11 +181,11 @@ impl TDigest {
         }
         let mut nodes = Vec::with_capacity(self.merged.len() + self.buffer.len());
         nodes.extend_from_slice(&self.merged);
-        nodes.extend_from_slice(&self.buffer);
+        nodes.extend(self.buffer.iter());
         nodes.sort_by(|a, b| a.mean.total_cmp(&b.mean));
         self.merged_weight = self.count();
         self.merged = Arc::new(self.join(&nodes));
-        self.buffer = Arc::default();
+        self.buffer = SharedVec::default();
         self.buffer_weight = 0;
         self.compressions += 1;
     }
@@ -280,6 +281,10 @@ impl Object for TDigest {
 
     fn image_len(&self) -> usize {
         (self.merged.len() + self.buffer.len() + 4) * size_of::<Node>()
+    }
+
+    fn snapshot(&self) -> Option<Box<dyn Object>> {
+        Some(Box::new(self.clone()))
     }
 
     fn freeze(&self) -> Box<dyn Image> {
@@ -393,7 +398,7 @@ impl Collection for TDigest {
             return Err(Malformed);
         }
         (digest.merged_weight, digest.buffer_weight) = (merged_weight, buffer_weight);
-        (digest.merged, digest.buffer) = (Arc::new(merged), Arc::new(buffer));
+        (digest.merged, digest.buffer) = (Arc::new(merged), buffer.into_iter().collect());
         Ok(digest)
     }
 }

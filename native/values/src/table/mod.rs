@@ -3,9 +3,8 @@
 //! Linear hashing (W. Litwin: "Linear hashing: a new tool for file and table addressing", 1980)
 //! over packed [chunks](chunk) of 1 to 4 KiB. The number of chunks follows from the size of the
 //! entries: an insertion that needs one more splits one chunk, a removal that needs one less joins
-//! two, and nothing else ever moves. Chunks and their segments are reference counted. Cloning a
-//! table of a million entries updates a few hundred counts, and a later change copies only the
-//! chunk and the segment that it touches.
+//! two, and nothing else ever moves. Clones share the chunks, and a change copies only the chunk
+//! that it touches.
 //!
 //! Beyond the keys' and payloads' bytes an entry takes 3 bytes for tag and offset, 1 or 2 for the
 //! lengths, and a share of its chunk: about 8 together.
@@ -23,7 +22,6 @@ mod tests;
 use ferric_engine::{Upcoming, prefetch};
 use ferric_runtime::watchdog;
 use smallvec::SmallVec;
-use triomphe::Arc;
 
 use chunk::{Chunk, weight};
 use hash::{Hash, POSITION_BITS};
@@ -34,23 +32,22 @@ pub use hash::{Keyed, are_distinct};
 pub(crate) use loader::Loader;
 
 use super::rng::SampleRng;
+use super::shared_vec::SharedVec;
 
 /// Average weight of a chunk's entries. One chunk holds any set whose image takes a kilobyte,
 /// because random draws from such a set must not depend on whether it is a table.
 const CHUNK_WEIGHT: usize = 2304;
 
-/// Chunks of a segment.
-const SEGMENT: usize = 128;
+/// Memory of a group of chunks, and of the list of groups, apart from their elements.
+const GROUP_BYTES: usize = 112;
 
 /// Exclusive upper bound of scan positions.
 const END: u64 = 1 << POSITION_BITS;
 
-/// A hash table. Cloning it takes a time that is proportional to a small fraction of its size.
+/// A hash table. Cloning it takes constant time.
 #[derive(Clone)]
 pub struct Table {
-    /// All but the last are full.
-    segments: Vec<Arc<Vec<Chunk>>>,
-    chunks: usize,
+    chunks: SharedVec<Chunk>,
     lengths: Lengths,
     len: usize,
     weight: usize,
@@ -74,7 +71,7 @@ impl Table {
 
     fn without_chunks() -> Table {
         let lengths = Lengths::default();
-        Table { segments: Vec::new(), chunks: 0, lengths, len: 0, weight: 0, content: 0, heap: 0 }
+        Table { chunks: SharedVec::default(), lengths, len: 0, weight: 0, content: 0, heap: 0 }
     }
 
     /// Number of entries.
@@ -98,8 +95,8 @@ impl Table {
     /// Memory that it takes, in bytes.
     #[inline]
     pub fn heap_bytes(&self) -> usize {
-        let segments = self.segments.capacity() * (size_of::<Arc<Vec<Chunk>>>() + 48);
-        self.heap + segments + self.lengths.heap_bytes()
+        let groups = (self.chunks.group_count() + 1) * GROUP_BYTES;
+        self.heap + groups + self.lengths.heap_bytes()
     }
 
     /// The payload of a key.
@@ -201,7 +198,7 @@ impl Table {
 
     /// All entries: key and payload.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
-        (0..self.chunks).flat_map(|index| {
+        (0..self.chunks.len()).flat_map(|index| {
             watchdog::progress();
             self.chunk(index).entries()
         })
@@ -209,13 +206,13 @@ impl Table {
 
     /// Number of chunks, for callers that read the entries incrementally.
     pub fn chunks(&self) -> usize {
-        self.chunks
+        self.chunks.len()
     }
 
     /// The entries of a chunk; empty if the index is out of range.
     pub fn entries_of(&self, chunk: usize) -> impl Iterator<Item = (&[u8], &[u8])> {
         watchdog::progress();
-        let chunk = (chunk < self.chunks).then(|| self.chunk(chunk));
+        let chunk = (chunk < self.chunks.len()).then(|| self.chunk(chunk));
         chunk.into_iter().flat_map(Chunk::entries)
     }
 
@@ -244,15 +241,15 @@ impl Table {
     /// table that holds part of a scan. After as many tries as there are chunks, it counts entries.
     pub fn random(&self, rng: &mut SampleRng) -> Option<(&[u8], &[u8])> {
         let bound = self.len.min(self.lengths.bound());
-        for _ in 0..self.chunks {
-            let chunk = self.chunk(rng.below(self.chunks));
+        for _ in 0..self.chunks.len() {
+            let chunk = self.chunk(rng.below(self.chunks.len()));
             let rank = rng.below(bound);
             if rank < chunk.len() {
                 return Some(chunk.entry(chunk.nth(rank)));
             }
         }
         let mut rank = rng.below(self.len);
-        for chunk in self.segments.iter().flat_map(|segment| segment.iter()) {
+        for chunk in self.chunks.iter() {
             if rank < chunk.len() {
                 return Some(chunk.entry(chunk.nth(rank)));
             }
@@ -296,7 +293,7 @@ impl Table {
     /// neither hashes nor sorting.
     pub(crate) fn walk(&self, cursor: u64, mut count: usize, visit: &mut dyn FnMut(&[u8])) -> u64 {
         let mut start = cursor as u32 as usize;
-        for index in (cursor >> u32::BITS) as usize..self.chunks {
+        for index in (cursor >> u32::BITS) as usize..self.chunks.len() {
             let chunk = self.chunk(index);
             let end = chunk.len().min(start + count);
             (start..end).for_each(|at| visit(chunk.entry(at).0));
@@ -316,25 +313,25 @@ impl Table {
 
     /// The chunk whose entries have this position, and where the positions of its entries end.
     fn chunk_at(&self, position: u64) -> (&Chunk, u64) {
-        let (index, level) = (self.index(Hash::at(position)), self.chunks.ilog2());
-        let divided = index < self.chunks - (1 << level) || index >= 1 << level;
+        let (index, level) = (self.index(Hash::at(position)), self.chunks.len().ilog2());
+        let divided = index < self.chunks.len() - (1 << level) || index >= 1 << level;
         let span = END >> (level + u32::from(divided));
         (self.chunk(index), (position / span + 1) * span)
     }
 
     #[inline]
     fn index(&self, hash: Hash) -> usize {
-        hash.chunk_among(self.chunks)
+        hash.chunk_among(self.chunks.len())
     }
 
     #[inline]
     fn chunk(&self, index: usize) -> &Chunk {
-        &self.segments[index / SEGMENT][index % SEGMENT]
+        &self.chunks[index]
     }
 
     #[inline]
     fn chunk_mut(&mut self, index: usize) -> &mut Chunk {
-        &mut Arc::make_mut(&mut self.segments[index / SEGMENT])[index % SEGMENT]
+        &mut self.chunks[index]
     }
 
     fn change(&mut self, index: usize, change: impl FnOnce(&mut Chunk)) {
@@ -351,19 +348,19 @@ impl Table {
     /// Splits or joins chunks until their number matches the entries' weight.
     fn rebalance(&mut self) {
         let wanted = self.weight.div_ceil(CHUNK_WEIGHT).max(1);
-        while self.chunks < wanted {
+        while self.chunks.len() < wanted {
             self.divide();
         }
-        while self.chunks > wanted {
+        while self.chunks.len() > wanted {
             self.join();
         }
     }
 
     /// Splits the next chunk in linear hashing order.
     fn divide(&mut self) {
-        let level = self.chunks.ilog2();
+        let level = self.chunks.len().ilog2();
         let mut new = Chunk::default();
-        self.change(self.chunks - (1 << level), |chunk| {
+        self.change(self.chunks.len() - (1 << level), |chunk| {
             new = chunk.divide(|hash| hash.0 >> level & 1 == 1);
         });
         self.push_chunk(new);
@@ -371,27 +368,17 @@ impl Table {
 
     /// Undoes the last split.
     fn join(&mut self) {
-        let Some(last) = self.segments.last_mut() else { return };
-        let Some(chunk) = Arc::make_mut(last).pop() else { return };
-        if last.is_empty() {
-            self.segments.pop();
-        }
-        self.chunks -= 1;
+        let Some(chunk) = self.chunks.pop() else { return };
         self.heap -= chunk.heap_bytes();
         self.lengths.remove(chunk.len());
-        let level = self.chunks.ilog2();
-        self.change(self.chunks - (1 << level), |into| into.absorb(&chunk));
+        let level = self.chunks.len().ilog2();
+        self.change(self.chunks.len() - (1 << level), |into| into.absorb(&chunk));
     }
 
     fn push_chunk(&mut self, chunk: Chunk) {
         self.heap += chunk.heap_bytes();
         self.lengths.add(chunk.len());
-        if self.chunks.is_multiple_of(SEGMENT) {
-            self.segments.push(Arc::default());
-        }
-        let last = self.segments.len() - 1;
-        Arc::make_mut(&mut self.segments[last]).push(chunk);
-        self.chunks += 1;
+        self.chunks.push(chunk);
     }
 }
 

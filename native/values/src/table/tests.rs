@@ -31,12 +31,11 @@ fn check_sums(table: &Table) {
     assert_eq!(table.iter().count(), table.len());
     assert_eq!(table.iter().map(|(k, p)| k.len() + p.len()).sum::<usize>(), table.content);
     assert_eq!(table.iter().map(|(k, p)| weight(k, p)).sum::<usize>(), table.weight);
-    let heap: usize = (0..table.chunks).map(|index| table.chunk(index).heap_bytes()).sum();
+    let heap: usize = (0..table.chunks()).map(|index| table.chunk(index).heap_bytes()).sum();
     assert_eq!(heap, table.heap);
-    let longest = (0..table.chunks).map(|index| table.chunk(index).len()).max().expect("one");
+    let longest = (0..table.chunks()).map(|index| table.chunk(index).len()).max().expect("one");
     assert_eq!(table.lengths.bound(), (longest + 1).next_power_of_two());
-    assert_eq!(table.segments.iter().map(|segment| segment.len()).sum::<usize>(), table.chunks);
-    assert_eq!(table.chunks, table.weight.div_ceil(CHUNK_WEIGHT).max(1));
+    assert_eq!(table.chunks(), table.weight.div_ceil(CHUNK_WEIGHT).max(1));
 }
 
 #[derive(Debug, Clone)]
@@ -106,16 +105,16 @@ proptest! {
 fn grows_and_shrinks_a_chunk_at_a_time() {
     let mut table = filled(0..50_000);
     check_sums(&table);
-    assert!(table.chunks > 500, "{}", table.chunks);
+    assert!(table.chunks() > 500, "{}", table.chunks());
     let (largest, overhead) = (
-        (0..table.chunks).map(|index| table.chunk(index).heap_bytes()).max(),
+        (0..table.chunks()).map(|index| table.chunk(index).heap_bytes()).max(),
         (table.heap_bytes() - table.content_bytes()) as f64 / table.len() as f64,
     );
     assert!(largest.is_some_and(|bytes| bytes < 8192), "{largest:?}");
     assert!(overhead < 9.0, "{overhead} bytes an entry");
     (0..50_000).for_each(|number| assert!(table.remove(&key(number))));
     check_sums(&table);
-    assert_eq!((table.chunks, table.heap_bytes() < 1000), (1, true));
+    assert_eq!((table.chunks(), table.heap_bytes() < 1000), (1, true));
 }
 
 #[test]

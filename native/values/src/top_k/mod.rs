@@ -125,6 +125,7 @@ fn put(heap: &mut Vec<HeapSlot>, place: usize, kept: HeapSlot) {
 }
 
 /// A Top-K.
+#[derive(Clone)]
 pub struct TopK {
     shape: Shape,
     table: Cells,
@@ -162,13 +163,12 @@ impl TopK {
     fn step(&mut self, reader: &mut Reader<'_>) -> Result<(), Malformed> {
         self.table.apply::<CELL>(reader)?;
         let max_kept = self.shape.kept;
-        let kept = Arc::make_mut(&mut self.kept);
         for _ in 0..reader.size()? {
             let place = reader.size()?;
             if place as u64 >= max_kept {
                 return Err(Malformed);
             }
-            put(kept, place, read_kept(reader)?);
+            put(Arc::make_mut(&mut self.kept), place, read_kept(reader)?);
         }
         Ok(())
     }
@@ -187,6 +187,10 @@ impl Object for TopK {
     fn image_len(&self) -> usize {
         let items: usize = self.kept.iter().map(|kept| bytes_len(&kept.item)).sum();
         self.table.image_len() + size_of::<Shape>() + items
+    }
+
+    fn snapshot(&self) -> Option<Box<dyn Object>> {
+        Some(Box::new(self.clone()))
     }
 
     fn freeze(&self) -> Box<dyn Image> {

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use ferric_engine::Malformed;
 
 use super::Tree;
+use crate::shared_vec::SharedVec;
 use crate::sorted::branch::{Branch, Child};
 use crate::sorted::index::{self, Index};
 use crate::sorted::leaf::Leaf;
-use crate::sorted::nodes::Nodes;
 use crate::sorted::packed::{Entry, entry_len};
 
 /// Children per branch in a bulk load, which leaves space for later insertions.
@@ -18,10 +18,10 @@ impl Tree {
     /// An empty tree that expects `len` entries.
     fn with_capacity(len: usize) -> Tree {
         Tree {
-            leaves: Nodes::new([Arc::default()]),
-            free_leaves: Vec::new(),
-            branches: Nodes::new([]),
-            free_branches: Vec::new(),
+            leaves: SharedVec::from_iter([Arc::default()]),
+            free_leaves: SharedVec::default(),
+            branches: SharedVec::default(),
+            free_branches: SharedVec::default(),
             root: 0,
             height: 0,
             len: 0,

@@ -10,7 +10,7 @@ use super::{CachedTime, Located, Pending};
 use crate::page::{Page, PageFault, PageWriter, put_word, read_word};
 use crate::stream::Id;
 use crate::stream::delta::{put_id, read_id};
-use crate::stream::runs::Ordered;
+use crate::stream::runs::{Ordered, SHORT_RUN};
 use crate::wire::{Reader, put_number};
 
 /// Maximum entries of a page. Together with their ends, they typically take 128 KiB.
@@ -86,8 +86,12 @@ pub(in crate::stream) struct Span {
 }
 
 impl Ordered for Arc<Span> {
-    fn id(&self) -> Id {
-        self.first
+    type Key = Id;
+    type OwnedKey = Id;
+    const MAX_RUN: usize = SHORT_RUN;
+
+    fn key(&self) -> &Id {
+        &self.first
     }
 }
 

@@ -45,7 +45,7 @@ impl Group {
     /// estimated from one entry of each run.
     fn densest_section(&self, capacity: usize) -> Id {
         let (mut best, mut current) = ((Id::MIN, 0), (Id::MIN, 0));
-        for run in (0..).map_while(|run| self.pending.run(run)) {
+        for run in self.pending.runs() {
             let section = self.section_of(run[run.len() / 2].id);
             current = (section, run.len() + if section == current.0 { current.1 } else { 0 });
             if current.1 > best.1 {
