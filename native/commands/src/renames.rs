@@ -1,8 +1,8 @@
 //! Tells readers of the log which large values a transaction has renamed.
 //!
-//! A transaction logs only each key's last state, in which a rename looks like a new value. So it
-//! first writes a list of the keys whose stored values it takes away. A replica can then be sent
-//! the rename instead of the value.
+//! A value whose records cannot be shared, such as a short root of many pages, is put again, and a
+//! transaction's rename then looks like a new value. So it first writes a list of the keys whose
+//! stored values it takes away. A replica can then be sent the rename instead of the value.
 
 use ferric_engine::{Key, Meta};
 use ferric_fields::{Reader, Writer};
@@ -80,18 +80,22 @@ pub(crate) fn noting(
     Ok(())
 }
 
-/// `None` unless the key has a large value, and has had that before the transaction.
+/// `None` unless the key has a large value that a rename puts again, and has had that before the
+/// transaction.
 fn stored_digest(ctx: &mut Context<'_, '_>, key: &Key<'_>) -> Result<Option<Digest>, Fault> {
     let lookup = Lookup::new(ctx);
     let mut locked = ctx.access.acquire(key)?;
-    let Some(entry) = locked.peek(key)?.filter(|it| is_large(it.meta, it.image_len())) else {
+    let is_put = !locked.shares_on_rename(key)?
+        && locked.peek(key)?.is_some_and(|it| is_large(it.meta, it.image_len()));
+    drop(locked);
+    if !is_put || !is_unchanged(ctx, key) {
         return Ok(None);
-    };
+    }
+    let mut locked = ctx.access.acquire(key)?;
+    let Some(entry) = locked.peek(key)? else { return Ok(None) };
     lookup.copy_value(entry.image_len(), 1)?;
     let (meta, image) = entry.record();
-    let digest = digest(meta, &image);
-    drop(locked);
-    Ok(digest.filter(|_| is_unchanged(ctx, key)))
+    Ok(digest(meta, &image))
 }
 
 fn is_unchanged(ctx: &Context<'_, '_>, key: &Key<'_>) -> bool {

@@ -13,6 +13,7 @@ mod resident;
 #[allow(dead_code, reason = "shared with another test program")]
 mod store;
 mod surroundings;
+mod transactions;
 
 use ferric_test_support::Receive;
 use std::sync::mpsc;

@@ -10,6 +10,7 @@ use super::{Log, Tier};
 use crate::base::probe::broken;
 use crate::format::address::{ALIGN, is_in_log};
 use crate::format::error::WriteError;
+use crate::format::record::delta::{DeltaHead, LEAD_LEN, Member};
 use crate::format::record::frame::BLOCK;
 use crate::format::record::{self, HEADER, Header, Kind};
 use crate::format::spaces::PAGES;
@@ -63,6 +64,17 @@ fn is_spill(writes: &[Write<'_>]) -> bool {
     ) || matches!(writes, [it] if (it.kind, it.space, it.key) == (NOTE.kind, NOTE.space, NOTE.key))
 }
 
+/// The lead of the unlinked delta at `address`, pointing to the last `Shared` record before it.
+#[cold]
+fn link(earlier: &[Write<'_>], delta: &Write<'_>, mut address: u64) -> [u8; LEAD_LEN] {
+    let shared = earlier.iter().rev().find(|write| {
+        address -= write.total_len();
+        write.kind == Kind::Shared
+    });
+    let shared = shared.expect("an unlinked delta follows a shared record");
+    DeltaHead::linked_lead(delta.lead, Member::new(address, shared.total_len()))
+}
+
 impl Log {
     /// [`Log::append_in`] for new bases of values, whose writer has no shard locked or cannot say
     /// which. Only one such writer copies at a time.
@@ -109,6 +121,14 @@ impl Log {
         };
         let mut address = claim.address;
         for (number, write) in writes.iter().enumerate() {
+            let (lead, linked);
+            let write = if write.kind == Kind::Delta && DeltaHead::is_unlinked(write.lead) {
+                lead = link(&writes[..number], write, address);
+                linked = Write { lead: &lead, ..*write };
+                &linked
+            } else {
+                write
+            };
             // SAFETY: `claim` is for `len` bytes of a present segment buffer, which this writer
             // alone has, until it is dropped.
             unsafe { fill_record(self.writable(address, guard), write, self.sequence_of(address)) };

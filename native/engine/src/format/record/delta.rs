@@ -149,6 +149,28 @@ impl DeltaHead {
         out
     }
 
+    /// [`DeltaHead::lead`] for the first delta after a `Shared` record of the same batch, whose
+    /// address is not known yet. The log [links](DeltaHead::linked_lead) it when it is appended.
+    pub(crate) fn unlinked_lead(base: &Base, len: u32) -> [u8; LEAD_LEN] {
+        // A `Base` counts what it lists in 32 bits.
+        let carried = Deltas { count: base.carried.len() as u32, bytes: base.carried_bytes };
+        DeltaHead { previous: Member(0), deltas: carried.and(change_len(len as usize)) }.lead(len)
+    }
+
+    /// Whether a delta begins with an [`DeltaHead::unlinked_lead`]. No record has address 0.
+    #[inline]
+    pub(crate) fn is_unlinked(lead: &[u8]) -> bool {
+        lead.len() == LEAD_LEN && u64_at(lead, 0) == 0
+    }
+
+    /// Completes an [`DeltaHead::unlinked_lead`].
+    pub(crate) fn linked_lead(unlinked: &[u8], previous: Member) -> [u8; LEAD_LEN] {
+        let mut lead = [0; LEAD_LEN];
+        lead.copy_from_slice(unlinked);
+        lead[..MEMBER_LEN].copy_from_slice(&previous.encode());
+        lead
+    }
+
     /// Decodes the value of a `Delta`; `None` if it is malformed. The [`changes`] follow.
     pub(crate) fn decode(value: &[u8]) -> Option<(DeltaHead, &[u8])> {
         let (head, delta) = value.split_at_checked(DeltaHead::LEN)?;

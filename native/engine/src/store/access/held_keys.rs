@@ -169,7 +169,11 @@ impl<'e> Access<'e> {
     #[inline(never)]
     pub(super) fn hold_and_lock(&mut self, keys: &[Hint]) -> Result<LockedShards<'e>, Contended> {
         let keys: Keys = keys.iter().map(|key| (key.shard, key.hash)).collect();
-        let numbers = shards_of(&keys);
+        let mut numbers = shards_of(&keys);
+        // One of the keys may have got the stored value of another.
+        if let origins @ [_, ..] = self.open_transaction().origin_shards() {
+            numbers = ascending(numbers.iter().chain(origins).copied());
+        }
         let reverts = self.open_transaction().reverts;
         let held = self.held_keys();
         let new: Keys = keys.iter().copied().filter(|key| !held.keys.contains(key)).collect();

@@ -40,6 +40,7 @@ mod order;
 mod pages;
 mod pending;
 mod pending_memory;
+mod pending_share;
 mod pinned_object;
 mod pinned_value;
 mod plain;

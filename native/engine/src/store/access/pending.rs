@@ -1,5 +1,7 @@
 //! A transaction's write buffer: the newest value of each key, in the order of first writes.
 
+use std::sync::Arc;
+
 use hashbrown::HashTable;
 use smallvec::SmallVec;
 
@@ -41,10 +43,30 @@ pub(super) struct Change {
     /// Whether the store has the key.
     pub stored: bool,
     value: Value,
+    /// Set if its deltas apply to a stored value that it has got by a rename or copy.
+    pub origin: Option<Arc<Origin>>,
     /// When the key was first written, by [`Pending::made`]. Observers are notified in this order.
     first_write: u64,
     /// How it is reported if the key had a value before.
     pub update: ChangeKind,
+}
+
+/// The key under which a value is stored; see [`super::pending_share`].
+pub(super) struct Origin {
+    space: u16,
+    shard: u16,
+    hash: u32,
+    bytes: Box<[u8]>,
+}
+
+impl Origin {
+    pub(super) fn of(&Key { space, shard, hash, bytes }: &Key<'_>) -> Arc<Origin> {
+        Arc::new(Origin { space, shard, hash, bytes: bytes.into() })
+    }
+
+    pub(super) fn key(&self) -> Key<'_> {
+        Key { space: self.space, shard: self.shard, hash: self.hash, bytes: &self.bytes }
+    }
 }
 
 pub(super) enum Value {
@@ -97,6 +119,21 @@ impl Change {
     /// Whether reading the value needs the stored object in the form for which its deltas were made.
     pub(super) fn has_unapplied_deltas(&self) -> bool {
         matches!(&self.value, Value::Delta(deltas) if !deltas.is_empty())
+    }
+
+    /// Its changes of a stored value; `None` if it does not depend on one.
+    pub(super) fn deltas(&self) -> Option<&[u8]> {
+        match &self.value {
+            Value::Delta(deltas) | Value::Patched(deltas, _) | Value::Borrowed(deltas, _) => {
+                Some(deltas)
+            }
+            Value::Gone | Value::Image(_) | Value::Object(_) => None,
+        }
+    }
+
+    /// Takes the value for another key. The caller must write this key next.
+    pub(super) fn take_value(&mut self) -> Value {
+        std::mem::replace(&mut self.value, Value::image(&[]))
     }
 
     /// About its peak memory, with its copy in the log, and the length of its value.
@@ -275,6 +312,7 @@ impl Pending {
             self.replaced.extend(before.take_tentative());
             before.update = more(before.update, update);
             (before.meta, before.value) = (meta, value);
+            before.origin = None;
             return;
         }
         let Key { space, shard, hash, bytes } = *key;
@@ -291,6 +329,7 @@ impl Pending {
             meta,
             stored,
             value,
+            origin: None,
             first_write,
             update,
         });
@@ -322,12 +361,18 @@ impl Pending {
         self.note_places();
     }
 
-    /// Calls `write` with all operations, and with how each is reported if its key had a value.
-    pub(super) fn finish<R>(mut self, write: impl FnOnce(&[Op<'_>], &[ChangeKind]) -> R) -> R {
+    /// Calls `write` with all operations, with how each is reported if its key had a value, and
+    /// with their origins. The last list is empty if none has one.
+    pub(super) fn finish<R>(
+        mut self,
+        write: impl for<'o> FnOnce(&[Op<'o>], &[ChangeKind], &[Option<Key<'o>>]) -> R,
+    ) -> R {
         if !self.changes.is_sorted_by_key(|change| change.first_write) {
             self.changes.sort_by_key(|change| change.first_write);
         }
+        let mut has_origins = false;
         for change in &mut self.changes {
+            has_origins |= change.origin.is_some();
             match &mut change.value {
                 Value::Object(_) => {
                     let (meta, image) = change.entry().record();
@@ -340,18 +385,23 @@ impl Pending {
             }
         }
         if let [change] = &self.changes[..]
+            && !has_origins
             && let Some(op) = change.op()
         {
-            return write(&[op], &[change.update]);
+            return write(&[op], &[change.update], &[]);
         }
         let mut ops: SmallVec<[Op<'_>; 8]> = SmallVec::with_capacity(self.changes.len());
         let mut updates: SmallVec<[ChangeKind; 8]> = SmallVec::with_capacity(self.changes.len());
+        let mut origins = Vec::new();
         for change in &self.changes {
             if let Some(op) = change.op() {
                 ops.push(op);
                 updates.push(change.update);
+                if has_origins {
+                    origins.push(change.origin.as_deref().map(Origin::key));
+                }
             }
         }
-        write(&ops, &updates)
+        write(&ops, &updates, &origins)
     }
 }

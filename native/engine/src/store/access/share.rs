@@ -46,9 +46,8 @@ impl Locked<'_, '_> {
         meta: Meta,
         becomes: Source,
     ) -> Result<bool, WriteError> {
-        // A transaction buffers whole values.
         if self.access.is_in_transaction() {
-            return Ok(false);
+            return self.buffer_share(source, target, meta, becomes);
         }
         check_sizes(target.bytes, 0)?;
         let Some(found) = self.locate_part(source, Part::Value)? else { return Ok(false) };
@@ -95,7 +94,7 @@ impl Locked<'_, '_> {
     }
 
     /// The records of a value, if they will not change any more and the value is long enough.
-    fn records_of(&self, key: &Key<'_>, found: &Found, becomes: Source) -> Option<Base> {
+    pub(super) fn records_of(&self, key: &Key<'_>, found: &Found, becomes: Source) -> Option<Base> {
         let core = self.access.core;
         let (image_len, parts, carried, carried_bytes) = match found.value {
             Location::Chain(handle) => {
@@ -143,7 +142,7 @@ impl Locked<'_, '_> {
 
     /// The object for the target, if there is one. Otherwise it is built from the records on
     /// demand.
-    fn object_for(
+    pub(super) fn object_for(
         &mut self,
         source: &Key<'_>,
         found: &Found,
@@ -160,8 +159,9 @@ impl Locked<'_, '_> {
         chain.object.as_ref()?.snapshot()
     }
 
-    /// Repoints the key's index entry from the chain's newest record to the chain itself.
-    pub(super) fn point_to_chain(&mut self, key: &Key<'_>, chain: Chain) {
+    /// Repoints the key's index entry from the chain's newest record to the chain itself, and
+    /// returns its handle.
+    pub(super) fn point_to_chain(&mut self, key: &Key<'_>, chain: Chain) -> Option<u32> {
         let (position, core) = (self.position(key), self.access.core);
         let (number, newest) = (usize::from(key.space), chain.records.newest().address());
         let shard = &mut *self.shards[position].1;
@@ -169,5 +169,6 @@ impl Locked<'_, '_> {
         let entered = place
             .and_then(|place| core.enter_chain(shard, number, place, chain, &self.access.guard));
         debug_assert!(entered.is_some(), "each chain takes more memory than its number");
+        entered
     }
 }

@@ -24,7 +24,7 @@ use smallvec::SmallVec;
 use super::flush_swap::Arrangement;
 use super::held_keys::{HeldKeys, UsedKeys};
 use super::locks::{LockedShards, ascending};
-use super::pending::{Change, Pending, Value};
+use super::pending::{Change, Origin, Pending, Value};
 use super::pending_memory::PendingMemory;
 use super::tentative::TentativeObject;
 use super::write::check_sizes;
@@ -99,6 +99,16 @@ pub(super) struct Transaction<'e> {
     pub(super) memory: PendingMemory,
     /// Keys that count as changed though nothing is written, with their old space numbers.
     claimed: Vec<(u16, Box<[u8]>)>,
+    /// Set once it has renamed or copied a stored value.
+    origins: Option<Box<Origins>>,
+}
+
+/// The keys whose stored values a transaction reads under other names.
+#[derive(Default)]
+struct Origins {
+    shards: Vec<u16>,
+    /// The spaces and hashes of those that it reads under several.
+    copied: HashSet<(u16, u32)>,
 }
 
 /// Where the newest value of a key is, as the commands of a batch see it. The key is addressed as
@@ -137,6 +147,7 @@ impl<'e> Transaction<'e> {
             bytes: 0,
             memory: PendingMemory::default(),
             claimed: Vec::new(),
+            origins: None,
         }
     }
 
@@ -243,7 +254,31 @@ impl<'e> Transaction<'e> {
     /// The shards of the keys that it has written or claimed, ascending.
     pub(super) fn changed_shards(&self, core: &Core) -> SmallVec<[u16; 8]> {
         let claimed = self.claimed.iter().map(|(_, name)| core.shard_of(name));
-        ascending(self.pending.all().map(|change| change.key().shard).chain(claimed))
+        let others = claimed.chain(self.origin_shards().iter().copied());
+        ascending(self.pending.all().map(|change| change.key().shard).chain(others))
+    }
+
+    /// The shards of the stored values that it has renamed or copied.
+    #[inline]
+    pub(super) fn origin_shards(&self) -> &[u16] {
+        self.origins.as_ref().map_or(&[], |origins| &origins.shards)
+    }
+
+    pub(super) fn note_origin(&mut self, origin: &Key<'_>) {
+        let shards = &mut self.origins.get_or_insert_default().shards;
+        if !shards.contains(&origin.shard) {
+            shards.push(origin.shard);
+        }
+    }
+
+    pub(super) fn note_copied(&mut self, origin: &Key<'_>) {
+        self.origins.get_or_insert_default().copied.insert((origin.space, origin.hash));
+    }
+
+    /// Whether it may change the stored object of this key in place.
+    fn may_borrow(&self, key: &Key<'_>) -> bool {
+        let is_copied = |origins: &Origins| origins.copied.contains(&(key.space, key.hash));
+        self.reverts < MAX_TENTATIVE_REVERTS && !self.origins.as_deref().is_some_and(is_copied)
     }
 
     /// See [`Access::wait_keeping`].
@@ -292,7 +327,7 @@ impl<'e> Transaction<'e> {
     }
 
     /// The key with the space number from before the transaction.
-    fn stored_key<'k>(&self, key: &Key<'k>) -> Key<'k> {
+    pub(super) fn stored_key<'k>(&self, key: &Key<'k>) -> Key<'k> {
         Key { space: self.space_before(key.space), ..*key }
     }
 
@@ -555,10 +590,13 @@ impl<'e> Access<'e> {
         let mut locked = Locked { access: self, shards };
         // Also without writes, because it may have messages.
         locked.access.pass_gate()?;
-        pending.finish(|ops, updates| {
+        pending.finish(|ops, updates, origins| {
             let mut fetched = WorkingSet::default();
             loop {
                 let outcome = match (ops, updates, plan) {
+                    _ if !origins.is_empty() => {
+                        locked.write_with_origins(ops, updates, origins, plan)
+                    }
                     ([], _, None) => Ok(()),
                     // A single write may overwrite the existing record in place.
                     ([_], [ChangeKind::Tended], None) => locked.tend(ops),
@@ -635,7 +673,7 @@ impl<'e> Access<'e> {
 }
 
 impl<'e> Locked<'_, 'e> {
-    fn transaction(&mut self) -> &mut Transaction<'e> {
+    pub(super) fn transaction(&mut self) -> &mut Transaction<'e> {
         self.access.transaction.as_mut().expect("asked for in a transaction only")
     }
 
@@ -672,15 +710,22 @@ impl<'e> Locked<'_, 'e> {
             return Ok(None);
         }
         if change.changes_only_meta() {
-            let (meta, key) = (change.meta, self.transaction().stored_key(key));
+            let (meta, origin) = (change.meta, change.origin.clone());
+            let key = self.key_in_store(key, origin.as_deref());
             let stored = self.get_stored(&key, false)?.ok_or(ReadError::Damaged)?;
             return Ok(Some(Entry { meta, idle_seconds: 0, ..stored }));
         }
         if change.decode(core.collections.codec()).map_err(|Malformed| ReadError::Damaged)? {
-            let key = self.transaction().stored_key(key);
+            let origin = change.origin.clone();
+            let key = self.key_in_store(key, origin.as_deref());
             self.apply_pending(&key, place)?;
         }
         Ok(Some(self.transaction().pending.at(place).entry()))
+    }
+
+    /// The key of the stored value to which a key's pending deltas apply.
+    fn key_in_store<'k>(&mut self, key: &Key<'k>, origin: Option<&'k Origin>) -> Key<'k> {
+        origin.map_or_else(|| self.transaction().stored_key(key), Origin::key)
     }
 
     /// [`Locked::value_info`] of a pending value.
@@ -702,7 +747,7 @@ impl<'e> Locked<'_, 'e> {
         // A long value may get its first delta.
         let found = self.decode(key, found)?;
         let handle = found.handle().ok_or(ReadError::Damaged)?;
-        let may_borrow = self.transaction().reverts < MAX_TENTATIVE_REVERTS;
+        let may_borrow = self.transaction().may_borrow(key);
         let applied = match may_borrow.then(|| self.space_mut(key).chains.lend(handle)).flatten() {
             Some((stamp, object)) => {
                 self.transaction().has_tentative = true;
@@ -748,7 +793,7 @@ impl<'e> Locked<'_, 'e> {
 
     /// Returns the key's state before an operation, and checks that the operation fits into the
     /// batch.
-    fn before(&mut self, op: &Op<'_>) -> Result<Before, WriteError> {
+    pub(super) fn before(&mut self, op: &Op<'_>) -> Result<Before, WriteError> {
         let key = op.key();
         let len = match op {
             Op::Put { value, .. } => value.len(),
@@ -826,11 +871,11 @@ impl<'e> Locked<'_, 'e> {
 }
 
 /// A key's state in a transaction before an operation on it.
-struct Before {
+pub(super) struct Before {
     /// The index of its pending write, if there is one.
-    place: Option<usize>,
+    pub place: Option<usize>,
     /// Whether the store has the key.
-    stored: bool,
+    pub stored: bool,
 }
 
 #[cfg(test)]

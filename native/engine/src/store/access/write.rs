@@ -6,6 +6,7 @@ use smallvec::SmallVec;
 
 use super::find::{Found, Location};
 use super::flush_swap::{Arrangement, Arranging};
+use super::pending_share::Share;
 use super::{Access, Key, Locked};
 use crate::format::address::{CACHE, is_in_log};
 use crate::format::error::WriteError;
@@ -201,24 +202,25 @@ impl Locked<'_, '_> {
         updates: &[Change],
         plan: Option<&Arrangement>,
     ) -> Result<(), WriteError> {
-        self.write_batch(ops, updates, plan, false)
+        self.write_batch(ops, updates, plan, false, &mut [])
     }
 
     /// Writes a batch that changes only how a value is stored. The last operation is the value's,
     /// and any others are for the page key space.
     pub(super) fn write_unchanged(&mut self, ops: &[Op<'_>]) -> Result<(), WriteError> {
         let label = self.access.replace_label(None);
-        let outcome = self.write_batch(ops, &vec![Change::Tended; ops.len()], None, true);
+        let outcome = self.write_batch(ops, &vec![Change::Tended; ops.len()], None, true, &mut []);
         self.access.replace_label(label);
         outcome
     }
 
-    fn write_batch(
+    pub(super) fn write_batch(
         &mut self,
         ops: &[Op<'_>],
         updates: &[Change],
         plan: Option<&Arrangement>,
         is_unchanged: bool,
+        shares: &mut [Share<'_>],
     ) -> Result<(), WriteError> {
         self.begin_write(|| match plan {
             Some(_) => Some(0),
@@ -274,7 +276,10 @@ impl Locked<'_, '_> {
         if let Some((op, _)) = effective.iter().find(|it| adds_key(it)).filter(|_| plan.is_none()) {
             self.access.admit_key(op.key())?;
         }
-        let mut append = |tier| self.access.append((shard, tier), &writes, |at| addresses.push(at));
+        let mut append = |tier| match shares.is_empty() {
+            true => self.access.append((shard, tier), &writes, |at| addresses.push(at)),
+            false => self.append_shares((shard, tier), &writes, shares, &mut addresses),
+        };
         let is_flush = only_deletes && plan.is_some_and(Arrangement::is_flush);
         match append(tier) {
             Err(WriteError::Full) if is_flush => append(Tier::Flush),
@@ -284,7 +289,7 @@ impl Locked<'_, '_> {
             core.keyspace.spaces().was_flushed.store(true, Ordering::Release);
         }
         marker.into_iter().for_each(|at| _ = addresses.remove(at));
-        self.apply_all(&effective, &addresses, arranging);
+        self.apply_all(&effective, &addresses, arranging, shares);
         for (op, old) in effective {
             match op {
                 Op::Put { key, .. } => {
@@ -308,8 +313,9 @@ impl Locked<'_, '_> {
         effective: &[(&Op<'_>, &PriorState)],
         addresses: &[u64],
         arranging: Option<&Arranging<'_>>,
+        shares: &mut [Share<'_>],
     ) {
-        let several = addresses.len() > 1 || arranging.is_some();
+        let several = addresses.len() > 1 || arranging.is_some() || !shares.is_empty();
         if several {
             // Key spaces that are emptied or exchanged change without records of their keys.
             let from = if arranging.is_some() { 0 } else { addresses[0] };
@@ -327,6 +333,9 @@ impl Locked<'_, '_> {
                 }
                 _ => self.apply(op, old, addresses[0], *address),
             }
+        }
+        if !shares.is_empty() {
+            self.enter_shares(shares);
         }
         if let Some(arranging) = arranging {
             self.end_arranging(arranging, addresses[0]);

@@ -21,6 +21,7 @@ mod stale;
 mod steps;
 mod store;
 mod streamed;
+mod transactions;
 mod whole_copy;
 
 use ferric_engine::io::{Io, OpenMode};
