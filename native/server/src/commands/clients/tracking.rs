@@ -15,7 +15,7 @@ pub(crate) const HANDLERS: Handlers = &[
     ("client|trackinginfo", trackinginfo),
 ];
 
-/// Maximum prefixes per client: every key change is compared with all of them.
+/// Maximum prefixes per client: each new one is compared with all of them.
 const MAX_PREFIXES: usize = 1024;
 
 /// Parses the options and prefixes that follow ON or OFF.

@@ -8,6 +8,7 @@
 
 mod message;
 pub mod mode;
+mod prefixes;
 pub mod round;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +27,7 @@ use crate::state::config::Config;
 use crate::state::forward::mesh::{Interest, Mesh};
 use crate::state::uncommitted::Hold;
 use message::{Stale, push, redirection_broken};
+use prefixes::Prefixes;
 
 pub use mode::{Mode, Options};
 
@@ -35,8 +37,8 @@ const PARTS: usize = 16;
 /// Clients by key.
 type Part = IndexMap<Box<[u8]>, BTreeSet<u64>, HashKeys>;
 
-/// Clients by prefix, and then by ID.
-type Prefixes = BTreeMap<Box<[u8]>, BTreeMap<u64, Arc<Client>>>;
+/// The memory of a client's prefix, apart from the two copies of its text.
+const PREFIX_OVERHEAD_BYTES: usize = 96;
 
 /// The table of tracking clients by key and by prefix.
 #[derive(Default)]
@@ -159,7 +161,7 @@ impl Tracking {
         self.mesh.len(Interest::Tracking) > 0
             || self.is_active()
                 && (self.part(key).lock().contains_key(key)
-                    || self.prefixes.read().keys().any(|prefix| key.starts_with(prefix)))
+                    || self.prefixes.read().of(key).next().is_some())
     }
 
     /// Registers a client that is about to read this key. False if it was registered already.
@@ -227,14 +229,16 @@ impl Tracking {
 
     /// Notifies the clients with prefixes: one message for each prefix.
     fn broadcast(&self, written: &[Written<'_>], sending: Sending<'_>) {
-        for (prefix, clients) in self.prefixes.read().iter() {
-            let matching = written.iter().filter(|change| change.key.starts_with(prefix));
-            // The last writer of a key counts.
-            let matching: BTreeMap<_, _> =
-                matching.map(|change| ((change.key, change.db), change.by)).collect();
-            if matching.is_empty() {
-                continue;
+        let prefixes = self.prefixes.read();
+        let mut affected = BTreeMap::new();
+        for change in written {
+            for (prefix, clients) in prefixes.of(change.key) {
+                let (_, matching) = affected.entry(prefix).or_insert((clients, BTreeMap::new()));
+                // The last writer of a key counts.
+                matching.insert((change.key, change.db), change.by);
             }
+        }
+        for (clients, matching) in affected.into_values() {
             for (id, client) in clients {
                 let own = |by: Option<u64>| client.tracking().is_no_loop() && by == Some(*id);
                 let is_visible = |db| client.observes_database("client|tracking", db);
@@ -328,6 +332,7 @@ impl Tracking {
 pub struct TrackingGuard {
     tracking: Arc<Tracking>,
     client: Arc<Client>,
+    prefixes: Mutex<BTreeSet<Box<[u8]>>>,
     /// Memory of the client's prefixes, in bytes.
     bytes: AtomicUsize,
 }
@@ -340,6 +345,7 @@ impl TrackingGuard {
         TrackingGuard {
             tracking: Arc::clone(tracking),
             client: Arc::clone(client),
+            prefixes: Mutex::default(),
             bytes: AtomicUsize::new(0),
         }
     }
@@ -347,10 +353,11 @@ impl TrackingGuard {
     /// Turns tracking on for the client, with these options and additional prefixes.
     pub fn begin(&self, options: Options, prefixes: &[&[u8]]) {
         let mut all = self.tracking.prefixes.write();
-        for prefix in prefixes {
-            let clients = all.entry((*prefix).into()).or_default();
-            if clients.insert(self.client.id, Arc::clone(&self.client)).is_none() {
-                self.bytes.fetch_add(prefix.len() + 4 * size_of::<Prefixes>(), Ordering::Relaxed);
+        let mut own = self.prefixes.lock();
+        for &prefix in prefixes {
+            if own.insert(prefix.into()) {
+                all.add(prefix, &self.client);
+                self.bytes.fetch_add(2 * prefix.len() + PREFIX_OVERHEAD_BYTES, Ordering::Relaxed);
             }
         }
         self.client.tracking().set(options);
@@ -363,19 +370,15 @@ impl TrackingGuard {
 
     /// The client's prefixes.
     pub fn prefixes(&self) -> Vec<Box<[u8]>> {
-        let all = self.tracking.prefixes.read();
-        let own = all.iter().filter(|(_, clients)| clients.contains_key(&self.client.id));
-        own.map(|(prefix, _)| prefix.clone()).collect()
+        self.prefixes.lock().iter().cloned().collect()
     }
 }
 
 impl Drop for TrackingGuard {
     fn drop(&mut self) {
         if self.client.tracking().is_broadcast() {
-            self.tracking.prefixes.write().retain(|_, clients| {
-                clients.remove(&self.client.id);
-                !clients.is_empty()
-            });
+            let mut all = self.tracking.prefixes.write();
+            self.prefixes.lock().iter().for_each(|prefix| all.remove(prefix, self.client.id));
         }
         self.client.tracking().set_off();
         self.tracking.active.fetch_sub(1, Ordering::AcqRel);
