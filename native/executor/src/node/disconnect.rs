@@ -60,10 +60,16 @@ pub fn is(client: &Client, account: &Arc<Account>) -> bool {
 /// Closes the matching clients' connections and stops executing their commands. The caller's own
 /// connection is closed after its reply, which waits for the [fence](super::fence).
 pub fn disconnect(ctx: &mut Context<'_, '_>, matches: impl Fn(&Client) -> bool) -> usize {
+    let mut listed = ctx.caller.server.clients().list();
+    listed.retain(|client| matches(client));
+    disconnect_listed(ctx, listed)
+}
+
+/// Like [`disconnect`], for clients that the caller has found.
+pub fn disconnect_listed(ctx: &mut Context<'_, '_>, mut listed: Vec<Arc<Client>>) -> usize {
     let own = ctx.caller.session.id();
     // The embedded API has no connection that could be closed.
-    let mut listed = ctx.caller.server.clients().list();
-    listed.retain(|client| client.peer.transport != Transport::Embedded && matches(client));
+    listed.retain(|client| client.peer.transport != Transport::Embedded);
     for client in &listed {
         let fence = ctx.caller.session.running.fence.get_or_insert_default();
         if client.id == own {

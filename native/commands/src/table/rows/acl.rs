@@ -45,6 +45,7 @@ static SUBCOMMANDS: &[Command] = &[
         arity: -3,
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         summary: "Removes users, and closes their connections.",
+        complexity: "O(N) for N connections",
         of_server: true,
         runs: Runs::Leader,
         ..ADMIN_ROW
@@ -105,6 +106,7 @@ static SUBCOMMANDS: &[Command] = &[
         arity: -3,
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         summary: "Makes a user, or changes its rules: by all those given, or none.",
+        complexity: "O(N) for N rules, and O(M) for M connections if the user exists",
         of_server: true,
         runs: Runs::Leader,
         ..ADMIN_ROW

@@ -37,10 +37,14 @@ fn setuser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     fence::request(ctx)?;
     let _changing = ctx.caller.server.node.catalog.begin_local_change()?;
     let server = ctx.caller.server;
+    let is_new = server.acl().find(name).is_none();
     let account =
         server.acl().change(name, rules, |user| server.admit_user(user)).map_err(Fault::Bytes)?;
     catalog::warn_of_local_change(ctx.caller.server, "ACL SETUSER");
-    disconnect(ctx, revoked_clients(server, &[account]));
+    // A new user has no connections, so a server that creates many need not search for them.
+    if !is_new {
+        disconnect(ctx, revoked_clients(server, &[account]));
+    }
     ctx.reply.ok();
     Ok(())
 }

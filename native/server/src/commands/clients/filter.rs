@@ -1,6 +1,7 @@
 //! The filters of CLIENT LIST and CLIENT KILL, as in Valkey.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::families::as_c_string;
@@ -11,7 +12,7 @@ use super::SYNTAX;
 use crate::base::clock::steady_ms;
 use crate::node::context::{Args, Context, Fault};
 use crate::node::disconnect::is;
-use crate::state::clients::{Client, Transport};
+use crate::state::clients::{Client, Clients, Transport};
 
 /// The flags of Valkey's CLIENT LIST. Some are never set here.
 const FLAGS: &[u8] = b"OSMPxbtRBdcuAUreTIiEN";
@@ -60,9 +61,19 @@ impl<'a> Filter<'a> {
         if args.is_empty() { Ok(filter) } else { Err(SYNTAX) }
     }
 
-    pub(super) fn matches(&self, client: &Client) -> bool {
-        (self.ids.is_empty() || self.ids.contains(&client.id))
-            && !self.excluded_ids.contains(&client.id)
+    /// The matching clients, in the order of their IDs.
+    pub(super) fn select(&self, clients: &Clients) -> Vec<Arc<Client>> {
+        let mut selected = if self.ids.is_empty() {
+            clients.list()
+        } else {
+            self.ids.iter().filter_map(|id| clients.get(*id)).filter(|it| it.is_listed()).collect()
+        };
+        selected.retain(|client| self.matches(client));
+        selected
+    }
+
+    fn matches(&self, client: &Client) -> bool {
+        !self.excluded_ids.contains(&client.id)
             && self.conditions.iter().all(|(name, holds)| holds(client) != name.starts_with("not-"))
     }
 }

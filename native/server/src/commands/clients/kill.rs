@@ -2,7 +2,7 @@
 
 use super::filter::{Filter, Purpose};
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
-use crate::node::disconnect::disconnect;
+use crate::node::disconnect::{disconnect, disconnect_listed};
 use crate::node::fence;
 
 pub(crate) const HANDLERS: Handlers = &[("client|kill", kill)];
@@ -17,7 +17,7 @@ fn kill(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         return Ok(());
     }
     let filter = Filter::parse(ctx, &args[2..], Purpose::Kill)?;
-    let closed = disconnect(ctx, |client| filter.matches(client));
+    let closed = disconnect_listed(ctx, filter.select(ctx.caller.server.clients()));
     ctx.reply.integer(i64::try_from(closed).unwrap_or(i64::MAX));
     Ok(())
 }

@@ -33,10 +33,7 @@ fn list(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             by_id(ctx, ids)
         }
         _ => {
-            let filter = Filter::parse(ctx, &args[2..], Purpose::List)?;
-            let mut clients = ctx.caller.server.clients().list();
-            clients.retain(|client| filter.matches(client));
-            clients
+            Filter::parse(ctx, &args[2..], Purpose::List)?.select(ctx.caller.server.clients())
         }
     };
     write_list(ctx, &clients, args);
