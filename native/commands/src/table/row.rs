@@ -140,6 +140,8 @@ pub enum Trait {
     ChangesConnection,
     /// Manages the store rather than its data, so it also runs while clients must not write.
     ManagesStore,
+    /// Uses the engine's statistics, which a transaction has to collect before it takes its locks.
+    UsesStats,
 }
 
 /// A command's flag, spelled as in COMMAND INFO.

@@ -44,7 +44,8 @@ pub static COMMANDS: &[Command] = &[
         group: "server",
         since: "1.0.0",
         summary: "Empties the selected database.",
-        complexity: "O(1); memory and log space are given back in the background",
+        complexity: "O(N) for N clients that watch, track or wait for keys; memory and log space \
+                     are given back in the background",
         of_server: true,
         long: true,
         ..Command::BLANK
@@ -59,7 +60,8 @@ pub static COMMANDS: &[Command] = &[
         group: "server",
         since: "1.0.0",
         summary: "Empties all databases.",
-        complexity: "O(1) for each database; memory and log space are given back in the background",
+        complexity: "O(N) for N databases and clients that watch, track or wait for keys; memory \
+                     and log space are given back in the background",
         of_server: true,
         long: true,
         ..Command::BLANK

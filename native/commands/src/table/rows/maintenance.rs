@@ -1,7 +1,7 @@
 //! Maintenance commands.
 
 use crate::table::Flag::{Admin, Loading, NoMulti, NoScript, Stale};
-use crate::table::{Command, Runs};
+use crate::table::{Command, Runs, Trait};
 
 const ROW: Command = Command {
     flags: &[Admin, NoScript],
@@ -214,7 +214,7 @@ static TOKEN: &[Command] = &[
         arity: -2,
         since: "0.5.0",
         summary: "Lists the ID, user and expiry time of each token, or of one user's tokens.",
-        complexity: "O(N) with N tokens and ids of ONCE",
+        complexity: "O(N) with N tokens, libraries, indexes and ids of ONCE",
         of_server: true,
         long: true,
         runs: Runs::Leader,
@@ -253,6 +253,7 @@ static MERGE: &[Command] = &[
         name: "status",
         arity: 2,
         summary: "What merging is doing and has done.",
+        traits: &[Trait::UsesStats],
         of_server: true,
         long: true,
         ..ROW

@@ -3,7 +3,7 @@
 use crate::table::Flag::{
     Admin, AllowBusy, Fast, Loading, NoAsyncLoading, NoMulti, NoScript, Readonly, Stale,
 };
-use crate::table::{Begin, Command, Find, Flag, KeySpec, Runs};
+use crate::table::{Begin, Command, Find, Flag, KeySpec, Runs, Trait};
 
 const ADMIN: &[Flag] = &[Admin, NoScript, Loading, Stale];
 const ANY_TIME: &[Flag] = &[Loading, Stale];
@@ -116,6 +116,8 @@ pub static COMMANDS: &[Command] = &[
         categories: &["slow", "dangerous"],
         tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
         summary: "Figures about the server, in sections.",
+        complexity: "O(N) for N databases that have keys",
+        traits: &[Trait::UsesStats],
         of_server: true,
         long: true,
         ..ROW
@@ -260,6 +262,8 @@ static CONFIG: &[Command] = &[
         arity: 2,
         since: "2.0.0",
         summary: "Sets the counters of INFO to zero.",
+        complexity: "O(N) for N databases that have keys",
+        traits: &[Trait::UsesStats],
         of_server: true,
         long: true,
         ..ADMIN_ROW
@@ -299,6 +303,8 @@ static MEMORY: &[Command] = &[
     Command {
         name: "doctor",
         summary: "What is wrong with the use of memory, in sentences.",
+        complexity: "O(N) for N databases that have keys",
+        traits: &[Trait::UsesStats],
         of_server: true,
         long: true,
         ..OF_MEMORY
@@ -330,7 +336,8 @@ static MEMORY: &[Command] = &[
     Command {
         name: "stats",
         summary: "Figures about memory.",
-        complexity: "O(1)",
+        traits: &[Trait::UsesStats],
+        complexity: "O(N) for N databases that have keys",
         of_server: true,
         long: true,
         ..OF_MEMORY

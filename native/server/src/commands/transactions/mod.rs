@@ -153,10 +153,11 @@ fn run(ctx: &mut Context<'_, '_>, multi: &Multi, previewed: &[Previewed]) -> Out
     ctx.bound(multi.len(), MAX_KEYS)?;
     ctx.bound(multi.longest_command(), MAX_UNCHARGED_ARG_BYTES)?;
     if multi.entries().any(|entry| entry.command.group == "server") {
-        // For commands that reply with the engine's statistics. Collecting them waits for every
-        // shard.
         ctx.move_to_worker()?;
-        ctx.caller.server.engine().stats();
+        // Collecting the statistics waits for every shard, and goes through every database.
+        if multi.entries().any(|entry| entry.is(Trait::UsesStats)) {
+            ctx.caller.server.engine().stats();
+        }
     }
     let is_answered = ctx.caller.session.running.answer.is_some();
     let attempt = if is_answered { None } else { once::prepare_transaction(ctx, multi)? };
