@@ -253,6 +253,7 @@ static MERGE: &[Command] = &[
         name: "status",
         arity: 2,
         summary: "What merging is doing and has done.",
+        complexity: "O(N) with N databases that have keys",
         traits: &[Trait::UsesStats],
         of_server: true,
         long: true,

@@ -32,9 +32,7 @@ fn list(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         {
             by_id(ctx, ids)
         }
-        _ => {
-            Filter::parse(ctx, &args[2..], Purpose::List)?.select(ctx.caller.server.clients())
-        }
+        _ => Filter::parse(ctx, &args[2..], Purpose::List)?.select(ctx.caller.server.clients()),
     };
     write_list(ctx, &clients, args);
     Ok(())
