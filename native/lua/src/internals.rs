@@ -200,7 +200,10 @@ mod tests {
 
     /// Runs `source`, and leaves its result on the stack.
     fn evaluate(state: &State, source: &str) {
-        assert!(compile(state.stack(), source.as_bytes(), b"test") && state.call(0), "{source}");
+        assert!(
+            compile(state.stack(), source.as_bytes(), b"test", None) && state.call(0),
+            "{source}"
+        );
     }
 
     /// The hash under which Lua has interned `text`.
@@ -276,7 +279,7 @@ mod tests {
                 true,
             ),
         ] {
-            assert!(compile(state.stack(), source.as_bytes(), b"test"));
+            assert!(compile(state.stack(), source.as_bytes(), b"test", None));
             assert_eq!(state.stack().may_assign_globals(-1), assigns, "{source}");
             state.stack().truncate(0);
         }
