@@ -101,7 +101,7 @@ mod tests {
                     Some(if *subject == flawed { bad } else { good }.to_string())
                 }
                 None if path.ends_with("cgroup") => Some("0::/\n".into()),
-                None => path.ends_with("swaps").then(|| "Filename\n/swap\n".into()),
+                None => path.ends_with("swaps").then(|| "Filename\n/swap file 4\n".into()),
             };
             let findings = examine(&read, 4, 10_000);
             let advised = findings.iter().filter(|finding| finding.severity != Severity::Good);

@@ -10,7 +10,7 @@ use ferric_runtime::thread;
 
 use super::control_groups::Read;
 use super::memory_limits::{Usage, limits};
-use super::swap::may_swap;
+use super::swap::swap_bytes;
 use crate::base::platform::{Os, Platform};
 
 /// The smallest budget, in bytes: enough for the log's buffers and some data.
@@ -51,20 +51,17 @@ fn runtime_bytes(threads: usize) -> u64 {
 }
 
 /// The budget that a store gets if this many bytes are `wanted`. It is less if they would leave the
-/// runtime too little of the memory limit, unless the process may swap.
+/// runtime too little of the memory limit and the swap space that the process may use.
 pub fn capped(wanted: u64) -> u64 {
-    let limit = available_here().filter(|_| !may_swap_here());
+    // Systems other than Linux have no hard limits.
+    let limit = available_here().zip(swap_bytes(&Os::read_system_file));
+    let limit = limit.map(|(memory, swap)| memory.saturating_add(swap));
     limit.map_or(wanted, |limit| capped_under(limit, runtime_here(), wanted))
 }
 
 fn capped_under(limit: u64, runtime: u64, wanted: u64) -> u64 {
     let rest = limit.saturating_sub(runtime);
     if wanted <= rest { wanted } else { (rest / 100 * PERCENT_OF_REST).max(MIN) }
-}
-
-/// Systems other than Linux have no hard limits.
-fn may_swap_here() -> bool {
-    may_swap(&Os::read_system_file).unwrap_or(true)
 }
 
 /// A warning for the operator if a budget of this many bytes does not fit the memory limit.

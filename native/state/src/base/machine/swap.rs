@@ -17,15 +17,21 @@ const SWAPPINESS: Controller =
 /// Whether the machine has swap space, and the process's control groups may use it. `None` on a
 /// system without Linux's files.
 pub fn may_swap(read: Read<'_>) -> Option<bool> {
+    swap_bytes(read).map(|bytes| bytes > 0)
+}
+
+/// The swap space that the process may use. `None` on a system without Linux's files.
+pub(super) fn swap_bytes(read: Read<'_>) -> Option<u64> {
     let machine = machine_memory(read);
     // A kernel that was built without swap has no such file.
-    let Some(devices) = read(Path::new("/proc/swaps")) else { return machine.map(|_| false) };
-    let has_device = devices.lines().count() > 1;
-    let mut settings = groups(read, &SWAP).into_iter().flat_map(|group| group.texts(read));
-    let is_forbidden = settings.any(|text| forbids_swap(&text));
+    let Some(devices) = read(Path::new("/proc/swaps")) else { return machine.map(|_| 0) };
+    let kilobytes = |line: &str| line.split_ascii_whitespace().nth(2)?.parse::<u64>().ok();
+    let of_devices = devices.lines().skip(1).filter_map(kilobytes).sum::<u64>() << 10;
+    let settings = groups(read, &SWAP).into_iter().flat_map(|group| group.texts(read));
+    let bytes = settings.filter_map(|text| allowance(&text)).fold(of_devices, u64::min);
     // With a swappiness of 0, only a machine that runs out of memory swaps, and a group does not.
     let is_limited = limits(read).iter().any(|(bytes, _)| Some(*bytes) < machine);
-    Some(has_device && !is_forbidden && !(is_limited && swappiness(read) == Some(0)))
+    Some(if is_limited && swappiness(read) == Some(0) { 0 } else { bytes })
 }
 
 /// The swappiness that applies to the process.
@@ -34,14 +40,16 @@ pub fn swappiness(read: Read<'_>) -> Option<u64> {
     own.or_else(|| read(Path::new("/proc/sys/vm/swappiness")))?.trim().parse().ok()
 }
 
-/// Whether one of the files of [`SWAP`] leaves no swap space.
-fn forbids_swap(text: &str) -> bool {
+/// The swap space that one of the files of [`SWAP`] allows, if it has a limit.
+fn allowance(text: &str) -> Option<u64> {
     /// Version 1 shows a number just below 2^63 if there is no limit.
     const UNLIMITED_BYTES: u64 = 1 << 62;
     let field = |name| text.lines().find_map(|line| line.strip_prefix(name)?.parse::<u64>().ok());
     match field("hierarchical_memory_limit ").zip(field("hierarchical_memsw_limit ")) {
-        Some((memory, with_swap)) => with_swap <= memory && memory < UNLIMITED_BYTES,
-        None => text.trim() == "0",
+        Some((memory, with_swap)) => {
+            (memory < UNLIMITED_BYTES).then(|| with_swap.saturating_sub(memory))
+        }
+        None => text.trim().parse().ok(),
     }
 }
 
@@ -54,17 +62,21 @@ mod tests {
     const STAT: &str = "/sys/fs/cgroup/memory/pod/own/memory.stat";
     const MACHINE: [(&str, &str); 3] = [
         ("/proc/meminfo", "MemTotal: 1000 kB\n"),
-        ("/proc/swaps", "Filename\n/swap\n"),
+        ("/proc/swaps", "Filename Type Size\n/swap file 4\n"),
         ("/proc/sys/vm/swappiness", "60\n"),
     ];
 
     /// On a machine with swap space, unless `files` say otherwise.
     fn may_swap_with(files: &[(&str, &str)]) -> bool {
+        swap_bytes_with(files) > 0
+    }
+
+    fn swap_bytes_with(files: &[(&str, &str)]) -> u64 {
         let read = |path: &Path| {
             let found = files.iter().chain(&MACHINE).find(|(name, _)| Path::new(name) == path);
             found.map(|(_, text)| (*text).to_owned())
         };
-        may_swap(&read).expect("Linux")
+        swap_bytes(&read).expect("Linux")
     }
 
     #[test]
@@ -78,6 +90,14 @@ mod tests {
     fn any_ancestor_can_forbid_swap_in_version_2() {
         assert!(may_swap_with(&[V2, ("/sys/fs/cgroup/pod/memory.swap.max", "max\n")]));
         assert!(!may_swap_with(&[V2, ("/sys/fs/cgroup/pod/memory.swap.max", "0\n")]));
+    }
+
+    #[test]
+    fn the_swap_space_is_the_least_of_the_devices_and_the_groups() {
+        assert_eq!(swap_bytes_with(&[V2]), 4096);
+        assert_eq!(swap_bytes_with(&[V2, ("/sys/fs/cgroup/pod/memory.swap.max", "300\n")]), 300);
+        let stat = "hierarchical_memory_limit 100\nhierarchical_memsw_limit 250\n";
+        assert_eq!(swap_bytes_with(&[V1, (STAT, stat)]), 150);
     }
 
     #[test]
