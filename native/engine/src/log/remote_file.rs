@@ -13,6 +13,7 @@ use ferric_io::{File, read_only_file};
 use ferric_runtime::random::random_u64;
 use ferric_runtime::time;
 
+use crate::base::account::Charge;
 use crate::format::record::frame::BLOCK;
 use crate::format::record::hint::{Hint, HintBlocks};
 use crate::format::record::segment_header::SegmentHeader;
@@ -45,6 +46,12 @@ pub trait RemoteObject: Any + Debug + Send + Sync {
         since: Instant,
         is_cancelled: &dyn Fn() -> bool,
     ) -> Result<Vec<u8>>;
+
+    /// Takes the memory for a download of `len` bytes from the budget of the open store, if any.
+    ///
+    /// # Errors
+    /// One that [`is_unavailable`], if the memory has not become free in time.
+    fn reserve(&self, len: u64) -> Result<Charge>;
 }
 
 /// The bytes that a segment's file takes on the local disk.

@@ -12,6 +12,7 @@ use ferric_io::{
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::time;
 
+use crate::base::account::Charge;
 use crate::format::names::MERGED_PREFIX;
 use crate::format::stub::{HEADER_LEN, ObjectName, is_stub};
 use crate::log::remote_file::{RemoteFile, RemoteObject, RemoteStorage};
@@ -21,7 +22,13 @@ const KEPT_OBJECTS: usize = 2;
 
 /// An object that is kept from deletion.
 type HeldObject = (ObjectName, Arc<dyn RemoteObject>);
-type Downloaded = Arc<Mutex<VecDeque<(ObjectName, Arc<Vec<u8>>)>>>;
+type Downloaded = Arc<Mutex<VecDeque<(ObjectName, Arc<Download>)>>>;
+
+/// An object in memory.
+struct Download {
+    bytes: Vec<u8>,
+    _memory: Option<Charge>,
+}
 
 /// A remote segment that is downloaded whole when any of its frames is read.
 struct WholeFile {
@@ -72,7 +79,7 @@ impl WholeFile {
         RemoteFile::of(&*self.file).ok_or_else(|| ErrorKind::InvalidInput.into())
     }
 
-    fn object(&self, remote: &RemoteFile) -> Result<Arc<Vec<u8>>> {
+    fn object(&self, remote: &RemoteFile) -> Result<Arc<Download>> {
         let (name, mut downloaded) = (remote.header.object, self.downloaded.lock());
         if let Some((_, bytes)) = downloaded.iter().find(|(other, _)| *other == name) {
             return Ok(Arc::clone(bytes));
@@ -81,14 +88,17 @@ impl WholeFile {
             return Err(copy_of(error));
         }
         downloaded.truncate(KEPT_OBJECTS - 1);
+        let fail = |error| copy_of(self.failure.get_or_init(|| error));
+        let memory = remote.object().map(|object| object.reserve(remote.object_len()));
+        let memory = memory.transpose().map_err(fail)?;
         let bytes = match self.has_gaps {
             true => remote.download_remains(),
             false => remote.download(0..remote.object_len(), time::now(), &|| false),
         };
-        let bytes = bytes.map_err(with_remedy);
-        let bytes = Arc::new(bytes.map_err(|error| copy_of(self.failure.get_or_init(|| error)))?);
-        downloaded.push_front((name, Arc::clone(&bytes)));
-        Ok(bytes)
+        let bytes = bytes.map_err(with_remedy).map_err(fail)?;
+        let download = Arc::new(Download { bytes, _memory: memory });
+        downloaded.push_front((name, Arc::clone(&download)));
+        Ok(download)
     }
 }
 
@@ -108,7 +118,7 @@ impl File for WholeFile {
         }
         let remote = self.remote()?;
         remote.read_with(buf, offset, |part, from| {
-            part.copy_from_slice(&self.object(remote)?[from as usize..][..part.len()]);
+            part.copy_from_slice(&self.object(remote)?.bytes[from as usize..][..part.len()]);
             Ok(())
         })
     }

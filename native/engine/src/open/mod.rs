@@ -19,7 +19,7 @@ impl Engine {
     /// See [`OpenError`]. Corrupt data is reported and left unchanged.
     pub fn open(options: Options) -> Result<Arc<Engine>, OpenError> {
         let recovered = recovery::open(&options)?;
-        Cloud::attach(&recovered.core, &recovered.files);
+        Cloud::attach(&recovered.core, &recovered.files, options.is_read_only);
         let engine = Engine::start(recovered, &options)?;
         if options.cloud.is_some() && options.maintenance && !options.is_read_only {
             Cloud::start_threads(&engine).map_err(OpenError::io("start thread", &options.dir))?;

@@ -71,8 +71,12 @@ pub(crate) struct Cloud {
 
 impl Cloud {
     /// Gives a recovered store its cloud tier, if it has one. Must precede the first read.
-    pub(crate) fn attach(core: &Arc<Core>, files: &Arc<Files>) {
+    pub(crate) fn attach(core: &Arc<Core>, files: &Arc<Files>, is_read_only: bool) {
         let Some(tier) = CloudTier::of(&files.cloud) else { return };
+        // An export's store shares the tier with the one that serves.
+        if !is_read_only {
+            *tier.account.lock() = Arc::downgrade(core.residency.account());
+        }
         core.storage.remote().attach(Arc::new(Cloud {
             tier,
             core: Arc::downgrade(core),

@@ -14,6 +14,7 @@ use ferric_runtime::time;
 use super::leases::Lease;
 use super::owner::epoch_name;
 use super::tier::{CloudTier, Failure};
+use crate::base::account::{Charge, Purpose};
 use crate::format::stub::{ObjectName, prefix};
 use crate::log::remote_file::{
     RemoteFile, RemoteObject, RemoteStorage, is_unavailable, unavailable,
@@ -45,6 +46,15 @@ pub(super) fn lease_of(remote: &RemoteFile) -> Option<&Lease> {
 }
 
 impl RemoteObject for LeasedObject {
+    fn reserve(&self, len: u64) -> Result<Charge> {
+        let mut charge = Charge::new(Purpose::Transfers);
+        let account = self.tier.account.lock().upgrade();
+        if let Some(account) = account {
+            charge.reserve(&account, download_memory(len), &|| false).map_err(unavailable)?;
+        }
+        Ok(charge)
+    }
+
     fn download(
         &self,
         range: Range<u64>,

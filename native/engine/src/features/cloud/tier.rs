@@ -5,7 +5,7 @@ use std::fmt;
 use std::io::Error as IoError;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use ::log::Level;
@@ -19,7 +19,7 @@ use super::former_prefixes::FormerPrefixes;
 use super::leases::{Lease, Leases};
 use super::owner::Owner;
 use super::stats::Counters;
-use crate::base::account::NoMemory;
+use crate::base::account::{Account, NoMemory};
 use crate::base::log_once::LogOnce;
 use crate::format::names::{MANIFEST_FILE, MERGED_PREFIX, NEW_STUB};
 use crate::format::origin::TAKE_OVER_COMMAND;
@@ -98,6 +98,8 @@ pub struct CloudTier {
     pub(super) delete_delay: Duration,
     pub(super) undo_period: Duration,
     local_limit: AtomicU64,
+    /// That of the store which writes to this tier, while it is open.
+    pub(super) account: Mutex<Weak<Account>>,
     pub(super) leases: Leases,
     /// Leases that last as long as the process.
     pub(super) kept: Mutex<Vec<Lease>>,
@@ -140,6 +142,7 @@ impl CloudTier {
             delete_delay: options.delete_delay,
             undo_period: options.undo_period,
             local_limit: AtomicU64::new(options.local_limit),
+            account: Mutex::default(),
             leases: Leases::default(),
             kept: Mutex::default(),
             owner: Mutex::default(),

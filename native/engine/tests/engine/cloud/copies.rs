@@ -1,5 +1,6 @@
 //! Backups, snapshots, tools, and copies of the data directory.
 
+use ferric_engine::account::Purpose;
 use ferric_engine::history::{Appender, Snapshot};
 use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::origin::TIER_MARKER;
@@ -52,6 +53,27 @@ fn a_backup_is_complete_or_fails() {
     assert!(error.is_err_and(|error| error.contains("outage")));
     assert!(node.io.list(Path::new("/other")).is_err());
     verify(&open_plain(&node, "/backup"), &model);
+}
+
+#[test]
+fn a_segment_that_is_downloaded_whole_counts_toward_the_budget() {
+    let _simulation = simulated();
+    let (node, _) = Node::with_remote(21, 60);
+    let engine = node.open(TINY);
+    let from = Path::new("/snapshot");
+    let summary = backup(|done| engine.backup_committed(from, done)).expect("a snapshot");
+    let charged = || engine.account().bytes(Purpose::Transfers);
+    eventually("nothing is being transferred", || charged() == 0);
+
+    let view = summary.remote.view(Arc::new(node.io.clone()));
+    for path in view.list(from).expect("listed") {
+        let file = view.open(&path, OpenMode::Read).expect("opened");
+        let mut bytes = vec![0; file.len().expect("a length") as usize];
+        file.read_exact_at(&mut bytes, 0).expect("read");
+    }
+    assert!(charged() > 0);
+    drop(view);
+    eventually("the downloads are freed", || charged() == 0);
 }
 
 #[test]
