@@ -5,10 +5,12 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use ferric_runtime::sync::Mutex;
-use ferric_runtime::thread;
+use ferric_runtime::{thread, time};
 
 use super::{Account, Charge, Purpose, RESERVE_BYTES, SMALL_WORK_BYTES};
 
@@ -21,6 +23,8 @@ const FILL_TIME: Duration = Duration::from_secs(1);
 /// After this wait, a buffer may take half of the reserve, and is denied if that is too little.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Measuring the free memory reads files.
+const CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Background work has not got its memory, and has to try again later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -68,6 +72,25 @@ impl Account {
     /// The size of a buffer whose size background work is free to choose.
     pub fn buffer_bytes(&self) -> u64 {
         (self.budget() / BUFFER_DIVISOR).clamp(MIN_BUFFER_BYTES, MAX_BUFFER_BYTES)
+    }
+
+    /// A check for background work that can only estimate its memory, to call as it grows. It fails
+    /// for good once the process has only half of its reserve left.
+    pub fn growth_check(self: &Arc<Self>) -> impl Fn() -> Result<(), String> + use<> {
+        let account = Arc::clone(self);
+        let checked_at = Mutex::new(None);
+        let has_failed = AtomicBool::new(false);
+        move || {
+            let mut checked_at = checked_at.lock();
+            if checked_at.is_none_or(|at| time::since(at) >= CHECK_INTERVAL) {
+                *checked_at = Some(time::now());
+                has_failed.fetch_or(!account.has_free(0, RESERVE_BYTES / 2), Relaxed);
+            }
+            match has_failed.load(Relaxed) {
+                true => Err("the machine or container does not have enough free memory".into()),
+                false => Ok(()),
+            }
+        }
     }
 
     /// Whether the process can take `more` bytes, and still has `reserve` left.

@@ -216,3 +216,17 @@ fn background_work_gets_half_of_the_reserve_at_last_and_is_denied_more() {
         assert_eq!(account.total(), 15 * MIB);
     });
 }
+
+#[test]
+fn growing_work_is_stopped_for_good_at_half_of_the_reserve() {
+    sim::run(1, || {
+        let (account, free) = measured(11);
+        let check = account.growth_check();
+        let outcomes = [11, 9, 100].map(|mebibytes| {
+            free.store(mebibytes * MIB, Relaxed);
+            ferric_runtime::thread::sleep(std::time::Duration::from_secs(1));
+            check().is_ok()
+        });
+        assert_eq!(outcomes, [true, false, false]);
+    });
+}

@@ -10,6 +10,7 @@ use std::time::Duration;
 use ferric_engine::Engine;
 use ferric_engine::account::{Charge, Purpose};
 use ferric_runtime::channel::recv_timeout;
+use ferric_runtime::sync::Mutex;
 use ferric_runtime::thread;
 
 use super::save_file::SaveFile;
@@ -21,6 +22,10 @@ use crate::state::export::queue::{ClientSink, CountingSink, Event, Shared, Trans
 use crate::state::export::reading_bytes;
 use crate::state::export::summary::{Error, Summary};
 use crate::state::replicas::Plan;
+
+/// Exports build their copies of the index in turn. Otherwise both would count on the same free
+/// memory.
+static OPENING: Mutex<()> = Mutex::new(());
 
 /// How long a follower may take to catch up with its leader.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -96,10 +101,13 @@ impl Task {
         let mut memory = Charge::new(Purpose::Exports);
         let needed = reading_bytes + engine.stats().index_bytes;
         let is_cancelled = || shared.cancelled.load(Relaxed);
+        let opening = OPENING.lock();
         memory.reserve(&account, needed, &is_cancelled).map_err(Error::failed)?;
         let copy = engine.temporary_copy(&slot.dir).map_err(Error::Failed)?;
         let mut options = copy.options();
         options.max_memory = reading_bytes;
+        // An index takes more while it is built than afterwards.
+        options.check_memory = Some(Arc::new(account.growth_check()));
         options.cancelled = Arc::clone(&shared.cancelled);
         if let Destination::Save(file) = &mut destination {
             file.reserve_bytes = engine.stats().disk_reserve_bytes;
@@ -107,6 +115,7 @@ impl Task {
         // A cluster node may reopen its store meanwhile, and needs the old engine's memory then.
         drop(engine);
         let mut source = super::open(&options, databases).map_err(Error::failed)?;
+        drop(opening);
         source.store.charge_values_to(account);
         if let Destination::Replica(plan) = &destination {
             source.is_for_standby = plan.standby.is_some();
