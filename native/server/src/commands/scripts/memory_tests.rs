@@ -120,6 +120,31 @@ fn a_library_that_can_no_longer_run_can_be_listed_and_deleted() {
 }
 
 #[test]
+fn a_store_starts_although_two_stored_libraries_have_the_same_function() {
+    let store = open(SimIo::new(), 1 << 30);
+    let place = (store.server.engine().reserved_space(), store.server.shards());
+    for name in ["first", "second"] {
+        let code =
+            format!("#!lua name={name}\nredis.register_function('f', function() return 1 end)");
+        let libraries = store.server.node.scripts.load_accepted(&[code.into_bytes()]);
+        let libraries = libraries.expect("it runs");
+        let change = LibraryChange::Add { libraries, replace: false, clear: false };
+        let none = store.server.node.scripts.current_libraries();
+        let written = store
+            .server
+            .with_access(|access| stored::write(access, place, &none, &change, usize::MAX));
+        assert_eq!(written, Ok(()));
+        // The next one does not see this one's function, as if it had not run.
+        store.server.node.scripts.apply(LibraryChange::Clear, 0);
+    }
+    store.server.engine().close().expect("it closes");
+    let mut store = open(store.disk.clone(), 1 << 30);
+    assert_eq!(store.say("FCALL f 0"), "1");
+    assert_eq!(store.say("FUNCTION DELETE first"), "OK");
+    assert_eq!(store.say("FUNCTION DELETE second"), "OK");
+}
+
+#[test]
 fn evaluated_scripts_give_way_and_run_although_loaded_ones_fill_the_cache() {
     let store = open(SimIo::new(), SMALL_BUDGET);
     let eval = |number: usize| {

@@ -104,7 +104,7 @@ impl Scripts {
             // The next change needs all texts to give each its own key.
             let max_bytes = if stored.is_packed { usize::MAX } else { self.shares().libraries() };
             let mut add = || {
-                let libraries = vec![self.load_stored(&text, &allowance)?];
+                let libraries = vec![self.load_stored(&text, &allowance, &restored)?];
                 let change = LibraryChange::Add { libraries, replace: false, clear: false };
                 restored.check(&change, usize::MAX)?;
                 restored.apply(change, max_bytes);
@@ -127,9 +127,24 @@ impl Scripts {
         Ok(())
     }
 
-    fn load_stored(&self, code: &[u8], allowance: &Allowance) -> Result<Library, Vec<u8>> {
+    fn load_stored(
+        &self,
+        code: &[u8],
+        allowance: &Allowance,
+        earlier: &Libraries,
+    ) -> Result<Library, Vec<u8>> {
         let (name, start) = shebang::library(code)?;
-        self.load((name.clone(), start), code, allowance).or_else(|line| {
+        // While a library could not run, another may have taken the names of its functions.
+        let without_conflict = |library: Library| match library
+            .functions
+            .iter()
+            .find(|it| earlier.function(it.name.as_bytes()).is_some())
+        {
+            Some(taken) => Err(format!("another library has its function {}", taken.name).into()),
+            None => Ok(library),
+        };
+        let loaded = self.load((name.clone(), start), code, allowance).and_then(without_conflict);
+        loaded.or_else(|line| {
             log::error!(
                 "the functions of the library '{}' are unavailable: {}",
                 name.escape_ascii(),
