@@ -15,6 +15,7 @@ defmodule FerricStore.Signals do
   @pause 10
   # A stuck store cannot close, but it may still sync its log within this time.
   @stuck_stop_ms 3_000
+  @log_timeout_ms 1_000
 
   @doc "Starts handling signals."
   @spec start_link(term()) :: GenServer.on_start()
@@ -49,8 +50,9 @@ defmodule FerricStore.Signals do
   def handle_info({:ferric_signal, name}, :running) do
     if store = Store.whereis(FerricStore), do: Process.monitor(store)
     :persistent_term.put({__MODULE__, :stopping}, true)
+    # Not linked, because this process may end first, or wait for a log that nobody reads.
+    spawn(&halt_if_stuck/0)
     Logger.notice("#{name} received - shutting down")
-    Process.send_after(self(), :check_stuck, @stuck_stop_ms)
     Store.Operation.act_as("(unknown)", "signal:0")
     Store.Operation.started("shutdown", [name])
     {:noreply, :stopping, {:continue, :stop}}
@@ -59,20 +61,6 @@ defmodule FerricStore.Signals do
   # It stops already.
   def handle_info({:ferric_signal, _name}, :stopping), do: {:noreply, :stopping}
   def handle_info(:stop, :stopping), do: {:noreply, :stopping, {:continue, :stop}}
-
-  def handle_info(:check_stuck, :stopping) do
-    if FerricStore.Watchdog.needs_restart() do
-      Logger.error(
-        "a stuck server cannot close its store. The next start recovers as after a crash"
-      )
-
-      Logger.flush()
-      System.halt(1)
-    end
-
-    Process.send_after(self(), :check_stuck, @stuck_stop_ms)
-    {:noreply, :stopping}
-  end
 
   # Its supervisor has given up waiting, and the exit status must not report a graceful shutdown.
   def handle_info({:DOWN, _monitor, :process, _store, :killed}, :stopping) do
@@ -98,5 +86,26 @@ defmodule FerricStore.Signals do
     end
 
     {:noreply, :stopping}
+  end
+
+  @spec halt_if_stuck() :: no_return()
+  defp halt_if_stuck do
+    Process.sleep(@stuck_stop_ms)
+
+    if FerricStore.Watchdog.needs_restart() do
+      spawn(&log_halt/0)
+      Process.sleep(@log_timeout_ms)
+      :erlang.halt(1, flush: false)
+    else
+      halt_if_stuck()
+    end
+  end
+
+  defp log_halt do
+    Logger.error(
+      "a stuck server cannot close its store. The next start recovers as after a crash"
+    )
+
+    Logger.flush()
   end
 end

@@ -1,5 +1,7 @@
 """A stuck server says so, and one that is only slow or waiting does not."""
 
+import contextlib
+import os
 import re
 import socket
 from pathlib import Path
@@ -65,6 +67,24 @@ def test_a_stuck_server_names_the_holder_fails_its_probes_and_stops(server, kind
     assert store.process.returncode == 1
     assert "a stuck server cannot close its store" in log_of(store)
     assert store.launch().connect()("GET", "key") == "kept"
+
+
+def test_a_stuck_server_stops_although_nobody_reads_its_log(server):
+    store = server()
+    os.mkfifo(store.log)
+    pipe = os.open(store.log, os.O_RDWR | os.O_NONBLOCK)
+    try:
+        watched(store).connect()
+        with contextlib.suppress(BlockingIOError):
+            while True:
+                os.write(pipe, b"\n")
+        with send(store, "DEBUG", "HANG", "DEADLOCK", FOR_EVER_S):
+            wait_until("it is not live", lambda: failure_of(store, "/health/live"))
+            store.stop()
+        assert store.process.returncode == 1
+    finally:
+        os.close(pipe)
+        os.remove(store.log)
 
 
 @pytest.mark.parametrize("kind", CAUSES)
