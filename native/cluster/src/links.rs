@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use ferric_consensus::{FrameId, History, Message, wire};
 use ferric_engine::replica::FrameInfo;
 use ferric_runtime::sync::Mutex;
+use ferric_runtime::watchdog;
 
 use crate::event::Event;
 use crate::handshake::{Handshake, refused};
@@ -126,6 +127,7 @@ impl Drop for ConnectedGuard<'_> {
 
 /// Sends queued messages, and reconnects whenever the connection ends.
 fn maintain(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiver<Queued>) {
+    watchdog::watch_thread();
     // A message that found the connection closed. It is kept because Raft does not resend votes.
     let mut unsent = None;
     loop {

@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ferric_consensus::wire::{self, ExpectedChunks, Packet};
+use ferric_runtime::watchdog;
 use nix::poll::{PollFd, PollFlags, poll};
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 
@@ -90,6 +91,7 @@ pub(crate) fn listen(listener: &TcpListener, shared: &Weak<Shared>) {
 }
 
 fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
+    watchdog::watch_thread();
     socket.set_nonblocking(false)?;
     SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
     let node = Shared::if_running(shared).ok_or(ErrorKind::NotConnected)?;

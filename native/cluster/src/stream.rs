@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use rustls::Connection;
 
+use ferric_runtime::watchdog;
+
 use crate::tls;
 
 /// Bytes per system call. On its own, rustls would read 4 KiB at a time.
@@ -62,6 +64,7 @@ impl Stream {
 
 impl Read for Stream {
     fn read(&mut self, buffer: &mut [u8]) -> Result<usize> {
+        watchdog::progress();
         let (session, socket) = match self {
             Stream::Plain(socket) => return socket.read(buffer),
             Stream::Tls(session, socket) => (session, socket),
@@ -81,6 +84,7 @@ impl Read for Stream {
 
 impl Write for Stream {
     fn write(&mut self, bytes: &[u8]) -> Result<usize> {
+        watchdog::progress();
         match self {
             Stream::Plain(socket) => socket.write(bytes),
             Stream::Tls(session, socket) => {

@@ -264,7 +264,7 @@ impl<'c, C: ?Sized> Context<'c, '_, C> {
     /// # Errors
     /// [`Rerun::Long`].
     pub fn bound(&self, work: usize, limit: usize) -> Outcome {
-        if self.long || work <= limit { Ok(()) } else { Err(Fault::Rerun(Rerun::Long)) }
+        crate::stored::bound_work(self.long, work, limit)
     }
 
     /// Requests a rerun on a thread that may block, unless the command is on one.

@@ -98,8 +98,11 @@ impl State {
         stack.get_element(ffi::LUA_REGISTRYINDEX, ANNOTATE);
         stack.insert(function);
         stack.runtime.memory.enforce();
-        // SAFETY: the function and its arguments are on the stack, and this call catches errors.
-        let status = unsafe { ffi::lua_pcall(self.raw, arguments, 1, function) };
+        // Even an endless script is not stuck: others get `BUSY`, and it can be killed.
+        let status = ferric_runtime::watchdog::finite(|| {
+            // SAFETY: the function and its arguments are on the stack, and this call catches errors.
+            unsafe { ffi::lua_pcall(self.raw, arguments, 1, function) }
+        });
         stack.runtime.memory.suspend();
         // Overwrite the message handler with the result or error.
         stack.replace(function);

@@ -75,8 +75,6 @@ impl Watch {
 
     /// Why the script must stop, if it must.
     pub(crate) fn check(&self) -> Option<Stop> {
-        // Even an endless script is not stuck: others get `BUSY`, and it can be killed.
-        ferric_runtime::watchdog::progress();
         if self.killed.load(Relaxed) {
             return Some(Stop::Killed);
         }

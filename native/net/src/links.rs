@@ -14,6 +14,7 @@ use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
 
 use ferric_runtime::sync::{Condvar, Mutex};
+use ferric_runtime::watchdog;
 use ferric_server::Server;
 use ferric_server::clock::steady_ms;
 use ferric_server::forward::{
@@ -389,7 +390,9 @@ impl Shared {
         is_wanted: &AtomicBool,
     ) -> io::Result<()> {
         let mut shutdown = Shutdown::default();
+        watchdog::watch_thread();
         loop {
+            watchdog::progress();
             socket.alarm.is_due.store(false, Ordering::SeqCst);
             // Receive first, so that a pause of this process is not mistaken for the peer's
             // silence.
@@ -407,7 +410,9 @@ impl Shared {
 
     fn pump_own(self: &Arc<Shared>, link: &OwnLink, is_wanted: &AtomicBool) -> io::Result<()> {
         let mut shutdown = Shutdown::default();
+        watchdog::watch_thread();
         loop {
+            watchdog::progress();
             let timeout = link.poll().map_err(explain)?;
             while let Some((lane, trunk)) = link.next_lane() {
                 self.dial_lane(lane, move |shared, lane| {

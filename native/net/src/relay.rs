@@ -16,6 +16,8 @@ use std::time::{Duration, Instant};
 use mio::{Events, Poll, Token, Waker};
 use slab::Slab;
 
+use ferric_runtime::watchdog;
+
 use crate::stream::{ReadBuffers, Stream};
 use crate::throttle::Throttle;
 use pair::{Pair, Step};
@@ -121,7 +123,9 @@ impl RelayThread {
     fn run(mut self, messages: &Receiver<Message>) {
         let mut events = Events::with_capacity(EVENTS);
         let mut checked = Instant::now();
+        watchdog::watch_thread();
         loop {
+            watchdog::progress();
             let timeout = match self.ready.is_empty() {
                 true => (!self.pairs.is_empty()).then_some(CHECK_INTERVAL),
                 false => Some(Duration::ZERO),

@@ -3,6 +3,7 @@
 //! Relations are computed in the plane. On the sphere, an edge is first replaced by short pieces
 //! that follow its great circle, and longitudes continue beyond 180 degrees instead of wrapping.
 
+use ferric_runtime::watchdog;
 use ferric_values::numbers::parse_f64;
 use geo::line_intersection::LineIntersection;
 use geo::sweep::Intersections;
@@ -74,7 +75,7 @@ impl Shape {
         };
         let shape = Shape::from_rings(rings).ok_or_else(|| invalid!("invalid geometry"))?;
         if let Geometry::Polygon(polygon) = &shape.geometry {
-            check_polygon(polygon)?;
+            watchdog::finite(|| check_polygon(polygon))?;
         }
         Ok(shape)
     }
@@ -123,7 +124,7 @@ impl Shape {
 
     pub fn has(&self, relation: Relation, other: &Shape) -> bool {
         // The general relation builds a graph of both shapes, which a point does not need.
-        match (relation, &self.geometry, &other.geometry) {
+        watchdog::finite(|| match (relation, &self.geometry, &other.geometry) {
             (Relation::Within, Geometry::Point(point), shape)
             | (Relation::Contains, shape, Geometry::Point(point)) => shape.contains(point),
             (Relation::Intersects, Geometry::Point(point), shape)
@@ -132,7 +133,7 @@ impl Shape {
             (Relation::Contains, own, other) => own.relate(other).is_contains(),
             (Relation::Intersects, own, other) => own.relate(other).is_intersects(),
             (Relation::Disjoint, ..) => !self.has(Relation::Intersects, other),
-        }
+        })
     }
 }
 

@@ -15,6 +15,8 @@ pub fn is_option(word: &[u8], name: &str) -> bool {
 /// Stars (runs of stars count as one) that may precede the rest of a pattern; patterns with more
 /// match nothing, as in Redis.
 const MAX_STARS: usize = 1000;
+/// Only attempts that are longer than this can add up to what the watchdog takes for a hang.
+const LONG_ATTEMPT_BYTES: usize = 32;
 
 /// Whether all of `text` matches the glob `pattern`: `*`, `?`, `[a-z]`, `[^a-z]`, and backslash
 /// escapes. An unclosed class ends with the pattern. Only the empty pattern matches the empty text.
@@ -74,6 +76,9 @@ impl Matcher {
                 Some(length) => (p, t) = (p + length, t + 1),
                 None => match &mut retry {
                     Some((after, from)) => {
+                        if t - *from > LONG_ATTEMPT_BYTES {
+                            ferric_runtime::watchdog::progress();
+                        }
                         *from += 1;
                         // A literal after the star can match only where the text has it.
                         let next = pattern[*after];

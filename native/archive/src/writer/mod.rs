@@ -28,6 +28,7 @@ use ferric_engine::history::{LogPosition, PinOptions, TIMELINE_FILE};
 use ferric_engine::io::OpenMode;
 use ferric_engine::origin::Marker;
 use ferric_engine::{Clock, Engine, Format, Options, SystemClock};
+use ferric_runtime::watchdog;
 
 pub use ownership::Coordinator;
 pub use requests::Done;
@@ -276,7 +277,9 @@ impl Archiver {
     ) -> std::io::Result<()> {
         let shared = Arc::clone(&self.shared);
         let work = move || {
+            watchdog::watch_thread();
             while !shared.state.lock().is_stopping {
+                watchdog::progress();
                 match catch_unwind(AssertUnwindSafe(&mut step)) {
                     Ok(true) => {}
                     Ok(false) => shared.pause(POLL_INTERVAL),

@@ -1,7 +1,10 @@
 //! Looking keys up on behalf of a command.
 
+use std::time::Duration;
+
 use ferric_engine::{Access, Entry, Format, Key, Locked, Meta, ReadError, ValueInfo};
 use ferric_runtime::sim::probe::is_broken;
+use ferric_runtime::watchdog;
 use ferric_values::{Collection, StoredValue, keyed, string};
 
 use super::{Snapshot, Values, snapshot};
@@ -16,6 +19,29 @@ pub const MAX_COPY: usize = 256 << 10;
 
 /// Maximum number of keys that a command may visit on a normal scheduler.
 pub const MAX_KEYS: usize = 1000;
+
+/// The watchdog allows this much for the work of one short call, which takes about a millisecond.
+const ALLOWANCE_PER_LIMIT: Duration = Duration::from_millis(100);
+
+/// Work above `limit` needs a `long` call. Its size then tells the watchdog how long to wait, so
+/// that no command's loops have to report their progress.
+#[inline]
+pub(crate) fn bound_work(long: bool, work: usize, limit: usize) -> Outcome {
+    #[inline(never)]
+    fn announce(work: usize, limit: usize) {
+        // Both extremes only ask for a worker.
+        if let Some(times) = work.checked_div(limit).filter(|_| work != usize::MAX) {
+            watchdog::expect_work(ALLOWANCE_PER_LIMIT * times.try_into().unwrap_or(u32::MAX));
+        }
+    }
+    if work > limit {
+        if !long {
+            return Err(Fault::Rerun(Rerun::Long));
+        }
+        announce(work, limit);
+    }
+    Ok(())
+}
 
 /// A command's rules for key lookups: whether they count as accesses, and how much work is allowed.
 /// Copied from the context before shards are locked, because the lock borrows part of it.
@@ -324,7 +350,7 @@ impl<'c> Lookup<'c> {
     /// [`Rerun::Long`] when the work is too much for this scheduler.
     #[inline]
     pub fn bound(&self, work: usize, limit: usize) -> Outcome {
-        if self.long || work <= limit { Ok(()) } else { Err(Fault::Rerun(Rerun::Long)) }
+        bound_work(self.long, work, limit)
     }
 
     fn count(&self, key: &Key<'_>, hit: bool) {

@@ -11,6 +11,7 @@ mod string;
 pub use commit::{clear, commit, commit_as, tend, tend_as};
 pub(crate) use keyed::{edit_draft, prepare_removal, put_draft};
 pub use keyed::{with_elements, with_reader};
+pub(crate) use lookup::bound_work;
 pub use lookup::{Lookup, MAX_COPY, MAX_KEYS};
 pub(crate) use paged::has_pages;
 pub use paged::paged_bytes;

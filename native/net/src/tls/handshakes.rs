@@ -13,6 +13,7 @@ use std::thread::Builder;
 use std::time::{Duration, Instant};
 
 use ferric_runtime::sync::Mutex;
+use ferric_runtime::watchdog;
 use ferric_server::clients::Peer;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token, Waker};
@@ -175,7 +176,9 @@ impl HandshakeThread {
         let mut events = Events::with_capacity(self.capacity + 1);
         // Whether clients may be waiting to be accepted.
         let mut arrivals = false;
+        watchdog::watch_thread();
         while !self.shared.ended.load(Ordering::SeqCst) {
+            watchdog::progress();
             let deadline = self.deadlines.front().map(|(at, _)| at.saturating_sub(self.waited));
             let timeout = deadline.into_iter().chain(arrivals.then_some(ACCEPT_RETRY)).min();
             let start = Instant::now();

@@ -3,7 +3,8 @@
 //! Each thread notes what it is doing in a record of its own, and the watchdog samples the records
 //! of the whole process. A thread is stuck if, for the whole timeout, it has
 //!
-//! - used the processor without any [`progress`] and without waiting, or
+//! - used the processor without any [`progress`] and without waiting, beyond the time that its
+//!   command has [announced](expect_work), or
 //! - waited for a lock or [for another thread](waiting_for), while nothing was at work that could
 //!   end the wait.
 //!
@@ -77,7 +78,14 @@ pub fn resting() -> Waiting<'static> {
     record::own().begin_wait(Wait { kind: WaitKind::Rest, at: Location::caller() })
 }
 
-/// Runs work that is certain to end but cannot report its progress, such as a library's sort.
+/// Lets the running command compute for this much longer than the timeout without [`progress`].
+#[inline]
+pub fn expect_work(time: Duration) {
+    record::own().expect_work(time);
+}
+
+/// Runs work that is certain to end, or can be ended, but cannot report its progress: a library's
+/// sort, or a script. A command that it runs is watched again.
 #[inline]
 pub fn finite<R>(work: impl FnOnce() -> R) -> R {
     let _finite = record::own().begin_finite();
@@ -106,7 +114,10 @@ impl Watchdog {
         self.judge(record::sample_all(), interval)
     }
 
-    fn judge(&mut self, samples: Vec<Sample>, interval: Duration) -> Option<Vec<String>> {
+    fn judge(&mut self, mut samples: Vec<Sample>, interval: Duration) -> Option<Vec<String>> {
+        for sample in &mut samples {
+            sample.count_sleeps(self.earlier.get(&sample.id));
+        }
         let threads = Threads::new(&samples, &self.earlier);
         let stall = |sample: &Sample| {
             let before = self.stalls.get(&sample.id).copied().unwrap_or_default();

@@ -37,6 +37,15 @@ impl SystemThread {
         let status = unsafe { libc::clock_gettime(self.clock?, &raw mut time) };
         (status == 0).then(|| Duration::new(time.tv_sec as u64, time.tv_nsec as u32))
     }
+
+    /// How often the thread has slept in the kernel, for example in a read from a socket.
+    pub fn sleeps(&self) -> Option<u64> {
+        let status =
+            std::fs::read_to_string(format!("/proc/self/task/{}/status", self.id?)).ok()?;
+        let count =
+            status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?;
+        count.trim().parse().ok()
+    }
 }
 
 /// Without a thread's processor time, an endless loop is not noticed.
@@ -47,6 +56,10 @@ impl SystemThread {
     }
 
     pub fn processor_time(&self) -> Option<Duration> {
+        None
+    }
+
+    pub fn sleeps(&self) -> Option<u64> {
         None
     }
 }

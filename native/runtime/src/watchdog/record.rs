@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use std::panic::Location;
 use std::ptr::NonNull;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -14,6 +14,8 @@ use super::platform::{SystemThread, thread_tag};
 
 /// The bit of a [`Holder`] that marks a reader.
 const READER: usize = 1;
+/// The bit of [`Record::command`] that marks [`super::finite`] work.
+const FINITE: usize = 1 << (usize::BITS - 1);
 
 /// Records are reused and never freed, so that a thread needs no reference count for its own. There
 /// are as many as there have been threads at one time.
@@ -79,9 +81,11 @@ pub(super) struct Record {
     progress: AtomicU64,
     /// How many commands have begun, without nested ones.
     commands: AtomicU64,
-    /// The index of the running command plus one, or 0.
+    /// The index of the running command plus one, or 0; and [`FINITE`].
     command: AtomicUsize,
-    is_finite: AtomicBool,
+    /// What [`super::expect_work`] has announced, and the value of `commands` at that time.
+    expected_ms: AtomicU64,
+    expected_by: AtomicU64,
     details: Mutex<Details>,
 }
 
@@ -218,7 +222,8 @@ impl Record {
             progress: AtomicU64::new(0),
             commands: AtomicU64::new(0),
             command: AtomicUsize::new(0),
-            is_finite: AtomicBool::new(false),
+            expected_ms: AtomicU64::new(0),
+            expected_by: AtomicU64::new(0),
             details: Mutex::new(Details::NONE),
         }
     }
@@ -258,9 +263,24 @@ impl Record {
 
     #[inline]
     pub fn begin_finite(&'static self) -> Finite {
-        let outer = self.is_finite.load(Relaxed);
-        self.is_finite.store(true, Relaxed);
+        let outer = self.command.load(Relaxed);
+        self.command.store(outer | FINITE, Relaxed);
         Finite { record: self, outer }
+    }
+
+    #[inline]
+    pub fn expect_work(&self, time: Duration) {
+        let time = time.max(self.expected());
+        self.expected_ms.store(time.as_millis().try_into().unwrap_or(u64::MAX), Relaxed);
+        self.expected_by.store(self.commands.load(Relaxed), Relaxed);
+    }
+
+    /// What the running command has announced.
+    #[inline]
+    fn expected(&self) -> Duration {
+        let is_current = self.command.load(Relaxed) != 0
+            && self.expected_by.load(Relaxed) == self.commands.load(Relaxed);
+        Duration::from_millis(if is_current { self.expected_ms.load(Relaxed) } else { 0 })
     }
 
     pub fn begin_wait<'l>(&'static self, wait: Wait<HolderAddress>) -> Waiting<'l> {
@@ -298,20 +318,23 @@ impl Record {
         let Details { is_watched, job, jobs, rests, reacquired, .. } = *details;
         drop(details);
         let commands = self.commands.load(Relaxed);
+        let command = self.command.load(Relaxed);
         Some(Sample {
             id,
             tag,
             name,
-            system_id: system.id,
+            system,
+            sleeps: None,
+            expected: self.expected(),
             processor_time: system.processor_time(),
             progress: self.progress.load(Relaxed).wrapping_add(commands),
             commands,
             jobs,
             rests,
-            command: self.command.load(Relaxed).checked_sub(1),
+            command: (command & !FINITE).checked_sub(1),
             job,
             is_watched,
-            is_finite: self.is_finite.load(Relaxed),
+            is_finite: command & FINITE != 0,
             wait,
             reacquired,
         })
@@ -352,13 +375,13 @@ impl Drop for RunningJob {
 
 pub(super) struct Finite {
     record: &'static Record,
-    outer: bool,
+    outer: usize,
 }
 
 impl Drop for Finite {
     #[inline]
     fn drop(&mut self) {
-        self.record.is_finite.store(self.outer, Relaxed);
+        self.record.command.store(self.outer, Relaxed);
         self.record.advance();
     }
 }
@@ -386,7 +409,10 @@ pub(super) struct Sample {
     pub tag: usize,
     /// `None` for a thread that other code has started, such as a scheduler of the Erlang VM.
     pub name: Option<String>,
-    pub system_id: Option<u32>,
+    pub system: SystemThread,
+    /// See [`Sample::count_sleeps`].
+    pub sleeps: Option<u64>,
+    pub expected: Duration,
     pub processor_time: Option<Duration>,
     pub progress: u64,
     pub commands: u64,
@@ -399,6 +425,21 @@ pub(super) struct Sample {
     pub wait: Option<Wait<LastHolder>>,
     /// The address of a mutex that the thread may hold: see [`note_reacquired`].
     pub reacquired: usize,
+}
+
+impl Sample {
+    /// Asks the kernel how often a background thread has slept, since its sockets and libraries
+    /// wait without this crate. That costs a file's read, so only suspects are asked about.
+    pub fn count_sleeps(&mut self, earlier: Option<&Sample>) {
+        let Some(earlier) = earlier.filter(|_| self.is_watched && self.command.is_none()) else {
+            return;
+        };
+        if self.processor_time == earlier.processor_time {
+            self.sleeps = earlier.sleeps;
+        } else if self.progress == earlier.progress && self.rests == earlier.rests {
+            self.sleeps = self.system.sleeps();
+        }
+    }
 }
 
 pub(super) fn sample_all() -> Vec<Sample> {

@@ -20,7 +20,7 @@ pub(super) fn describe(
     command_name: fn(usize) -> &'static str,
 ) -> Vec<String> {
     let stall = |thread: &Sample| stalls.get(&thread.id).copied().unwrap_or_default();
-    let is_looping = |thread: &Sample| stall(thread).computed >= timeout;
+    let is_looping = |thread: &Sample| stall(thread).looped() >= timeout;
     let holds_awaited_lock = |thread: &Sample| {
         threads.all.iter().any(|other| {
             matches!(other.wait_kind(), Some(WaitKind::Lock { holder, .. }) if holder.tag == thread.tag)
@@ -62,7 +62,7 @@ pub(super) fn describe(
 }
 
 fn name(thread: &Sample, command_name: fn(usize) -> &'static str) -> String {
-    let id = thread.system_id.map(|id| format!("thread {id}"));
+    let id = thread.system.id.map(|id| format!("thread {id}"));
     let command = thread.command.map(|it| format!("running {}", command_name(it).to_uppercase()));
     let job = thread.job.map(str::to_owned);
     let details: Vec<String> = [id, command, job].into_iter().flatten().collect();
@@ -77,7 +77,10 @@ fn holding(
 ) -> String {
     let thread = threads.holder(holder).map(|thread| name(thread, command_name));
     let thread = thread.as_deref().unwrap_or("an unknown thread");
-    if holder.is_reader { format!("last shared by {thread}") } else { format!("held by {thread}") }
+    match holder.is_reader {
+        true => format!("held by readers, of which the last to take it was {thread}"),
+        false => format!("held by {thread}"),
+    }
 }
 
 /// A type's name without the paths of modules.

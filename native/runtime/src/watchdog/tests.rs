@@ -14,6 +14,7 @@ use crate::thread::{Builder, JoinHandle};
 const INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for loops, which really use that much processor time.
+#[cfg(target_os = "linux")]
 const LOOP_TIMEOUT: Duration = Duration::from_millis(50);
 const MAX_WAIT: Duration = Duration::from_secs(120);
 
@@ -44,6 +45,7 @@ impl Scene {
     }
 
     /// Starts a thread that repeats `step` inside a command.
+    #[cfg(target_os = "linux")]
     fn start_loop(&mut self, role: &str, step: impl Fn(&AtomicBool) + Send + 'static) {
         let is_over = Arc::clone(&self.is_over);
         self.start(role, move |_| {
@@ -72,6 +74,7 @@ impl Scene {
         self.await_thread(role, |it| it.wait.is_some() && !it.is_blocked());
     }
 
+    #[cfg(target_os = "linux")]
     fn await_processor_time(&self, role: &str, time: Duration) {
         self.await_thread(role, |it| it.has_task() && it.processor_time >= Some(time));
     }
@@ -86,6 +89,15 @@ impl Scene {
             assert_eq!(self.check(), None);
         }
         self.check().expect("a report")
+    }
+
+    /// The report after the only thread has used the processor for the timeout of loops.
+    #[cfg(target_os = "linux")]
+    fn report_after_computing(&mut self, role: &str) -> Option<String> {
+        self.check();
+        let used = self.samples()[0].processor_time.unwrap();
+        self.await_thread(role, |it| it.processor_time >= Some(used + LOOP_TIMEOUT));
+        self.check()
     }
 
     fn assert_silence(&mut self) {
@@ -223,7 +235,13 @@ fn a_reader_that_locks_again_behind_a_writer_is_reported() {
     scene.gates.clear();
     scene.threads.clear();
     scene.await_thread("reader", Sample::is_blocked);
-    assert!(scene.report_after_timeout().contains("last shared by recursive-reader"));
+    // This one may be waiting for a value whose loader needs the lock.
+    scene.start("transaction", |end| {
+        let _command = command(0);
+        sleep(end);
+    });
+    scene.await_rest("transaction");
+    assert!(scene.report_after_timeout().contains("the last to take it was recursive-reader"));
 }
 
 #[test]
@@ -304,10 +322,7 @@ fn an_endless_loop_is_reported_by_its_processor_time() {
     let mut scene = Scene::new("endless", LOOP_TIMEOUT);
     scene.start_loop("worker", |_| std::hint::spin_loop());
     scene.await_processor_time("worker", Duration::ZERO);
-    assert_eq!(scene.check(), None);
-    let used = scene.samples()[0].processor_time.unwrap();
-    scene.await_processor_time("worker", used + LOOP_TIMEOUT);
-    let report = scene.check().expect("a report");
+    let report = scene.report_after_computing("worker").expect("a report");
     assert!(report.contains("running SPOP) has computed for"), "{report}");
 }
 
@@ -321,6 +336,51 @@ fn a_long_command_that_advances_or_is_finite_is_not_stuck() {
         scene.await_processor_time("scan", round * 2 * LOOP_TIMEOUT);
         scene.await_processor_time("sort", round * 2 * LOOP_TIMEOUT);
         assert_eq!(scene.check(), None);
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_command_may_compute_for_as_long_as_it_has_announced_but_not_the_next_one() {
+    let mut scene = Scene::new("announced", LOOP_TIMEOUT);
+    let is_first_over = Arc::new(AtomicBool::new(false));
+    let (is_over, own) = (Arc::clone(&scene.is_over), Arc::clone(&is_first_over));
+    scene.start("worker", move |_| {
+        let first = command(0);
+        expect_work(MAX_WAIT);
+        while !own.load(Ordering::Relaxed) && !is_over.load(Ordering::Relaxed) {}
+        drop(first);
+        // A script's command is watched, although the script is not.
+        let _script = command(0);
+        finite(|| {
+            let _second = command(1);
+            while !is_over.load(Ordering::Relaxed) {}
+        });
+    });
+    scene.await_thread("worker", |it| it.expected == MAX_WAIT);
+    assert_eq!(scene.report_after_computing("worker"), None);
+    is_first_over.store(true, Ordering::Relaxed);
+    scene.await_thread("worker", |it| it.command == Some(1));
+    assert!(scene.report_after_computing("worker").is_some());
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_background_thread_that_sleeps_on_a_socket_is_not_in_a_loop() {
+    for (name, sleeps) in [("receiver", true), ("spinner", false)] {
+        let mut scene = Scene::new(name, LOOP_TIMEOUT);
+        let is_over = Arc::clone(&scene.is_over);
+        scene.start("thread", move |_| {
+            while !is_over.load(Ordering::Relaxed) {
+                if sleeps {
+                    std::thread::sleep(Duration::from_micros(1));
+                }
+            }
+        });
+        scene.await_thread("thread", |it| it.is_watched);
+        // The first round finds the suspect.
+        scene.report_after_computing("thread");
+        assert_eq!(scene.report_after_computing("thread").is_none(), sleeps);
     }
 }
 

@@ -8,15 +8,20 @@ use super::record::{LastHolder, Lock, Sample, WaitKind};
 /// For how long a thread has made no progress.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Stall {
-    /// The processor time that it has used.
+    /// The processor time that it has used, and how much its command has announced.
     pub computed: Duration,
+    pub expected: Duration,
     /// The time for which it has waited while nothing could end the wait.
     pub waited: Duration,
 }
 
 impl Stall {
+    pub fn looped(&self) -> Duration {
+        self.computed.saturating_sub(self.expected)
+    }
+
     pub fn longest(&self) -> Duration {
-        self.computed.max(self.waited)
+        self.looped().max(self.waited)
     }
 }
 
@@ -66,10 +71,11 @@ impl<'s> Threads<'s> {
     /// The thread's stall after another `interval`, if it was `before` at the last sample.
     pub fn stall(&self, thread: &Sample, before: Stall, interval: Duration) -> Stall {
         let Some(earlier) = self.without_progress(thread) else { return Stall::default() };
-        let mut stall = Stall::default();
+        let mut stall = Stall { expected: thread.expected, ..Stall::default() };
         let may_loop = (thread.is_watched || thread.has_task()) && !thread.is_finite;
         if may_loop
             && thread.rests == earlier.rests
+            && thread.sleeps == earlier.sleeps
             && let Some((now, then)) = thread.processor_time.zip(earlier.processor_time)
         {
             stall.computed = before.computed + now.saturating_sub(then);
@@ -95,11 +101,16 @@ impl<'s> Threads<'s> {
         })
     }
 
-    /// Whether a thread other than `except` is at work that others may be waiting for. A short
-    /// command does not count, since it would have released its keys.
-    fn is_any_at_work(&self, except: &Sample) -> bool {
-        let is_at_work = |thread: &Sample| self.has_long_task(thread) && !thread.is_blocked();
-        self.all.iter().any(|thread| thread.id != except.id && is_at_work(thread))
+    /// Whether a thread is at work that others may be waiting for. A short command does not count,
+    /// since it would have released its keys.
+    fn is_any_at_work(&self) -> bool {
+        self.all.iter().any(|thread| self.has_long_task(thread) && !thread.is_blocked())
+    }
+
+    /// Whether a thread is at work that may hold a brief lock, or that its holder may wait for. One
+    /// that rests does not count, since it may itself be waiting for what needs that lock.
+    fn is_any_running(&self) -> bool {
+        self.all.iter().any(|thread| self.has_long_task(thread) && thread.wait.is_none())
     }
 
     /// Whether something is at work that could end this thread's wait.
@@ -107,20 +118,20 @@ impl<'s> Threads<'s> {
         // A chain of holders that is longer than this is a cycle.
         for _ in 0..=self.all.len() {
             let Some(WaitKind::Lock { lock, holder }) = thread.wait_kind() else {
-                return self.is_any_at_work(thread);
+                return self.is_any_at_work();
             };
             if self.may_be_held_unnoted(lock) {
                 return true;
             }
             if holder.is_reader {
                 // The last reader may have left, and the others are unknown.
-                return !lock.is_brief || self.is_any_at_work(thread);
+                return !lock.is_brief || self.is_any_running();
             }
             let holding = self.holder(holder);
             match holding.filter(|it| it.wait.is_some() && self.without_progress(it).is_some()) {
                 None => return true,
                 Some(holding) if holding.is_blocked() => thread = holding,
-                Some(holding) => return !lock.is_brief || self.is_any_at_work(holding),
+                Some(_) => return !lock.is_brief || self.is_any_running(),
             }
         }
         false

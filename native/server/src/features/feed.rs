@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use ferric_runtime::thread;
+use ferric_runtime::watchdog;
 
 use crate::state::feed::Feed;
 use crate::state::feed::archive::Request;
@@ -30,6 +31,7 @@ pub(crate) fn start_download(feed: &Arc<Feed>, request: Request) {
 
 fn run(feed: &Feed) {
     while let Some((download, timeline, slot, done)) = next_request(feed) {
+        watchdog::progress();
         // The client has disconnected if this is the slot's only reference.
         if Arc::strong_count(&slot) == 1 {
             continue;

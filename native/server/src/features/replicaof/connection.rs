@@ -10,6 +10,7 @@ use std::time::Duration;
 use ferric_config::text;
 use ferric_runtime::sync::{Condvar, Mutex};
 use ferric_runtime::thread;
+use ferric_runtime::watchdog;
 
 use super::apply::{Applier, Store};
 use super::{End, Halves};
@@ -132,6 +133,7 @@ fn receive(connection: &Connection, mut reader: Box<dyn Read + Send>, store: &St
     let mut writer = Writer::new(&connection.spool, store.directory.clone());
     let mut buffer = vec![0; READ_SIZE];
     let reason = loop {
+        watchdog::progress();
         match reader.read(&mut buffer) {
             Ok(0) => break "the source has closed the connection".to_owned(),
             Ok(count) if writer.push(&buffer[..count], || store.usable_bytes()) => {}

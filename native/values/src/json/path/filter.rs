@@ -126,7 +126,7 @@ fn expression(pattern: &str) -> Option<Regex> {
 
 fn is_match(expression: &Regex, text: &str, budget: &mut Budget) -> Result<bool, Stop> {
     budget.spend(1 + text.len() / BYTES_PER_STEP)?;
-    Ok(expression.is_match(text))
+    Ok(ferric_runtime::watchdog::finite(|| expression.is_match(text)))
 }
 
 /// The value that a filter tests, and its document.
