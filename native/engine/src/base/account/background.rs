@@ -99,6 +99,46 @@ impl Account {
     }
 }
 
+/// The memory of a long record that a reader of the log keeps until its peer has taken it. That
+/// may be never, so all such records together get only half of the budget.
+pub(crate) struct HeldRecord {
+    account: Arc<Account>,
+    bytes: u64,
+    charge: Charge,
+}
+
+impl HeldRecord {
+    /// Like [`Charge::reserve`]. The caller must hold no other, or two could wait for each other.
+    ///
+    /// # Errors
+    /// Other records have taken the share, or the memory has not become free in time.
+    pub(crate) fn reserve(
+        account: &Arc<Account>,
+        bytes: u64,
+        is_cancelled: &dyn Fn() -> bool,
+    ) -> Result<HeldRecord, NoMemory> {
+        let add = |held| (held == 0 || held + bytes <= account.budget() / 2).then(|| held + bytes);
+        if account.held_record_bytes.fetch_update(Relaxed, Relaxed, add).is_err() {
+            thread::sleep(POLL_INTERVAL);
+            return Err(NoMemory(bytes));
+        }
+        let charge = Charge::new(Purpose::Transfers);
+        let mut record = HeldRecord { account: Arc::clone(account), bytes, charge };
+        record.charge.reserve(account, bytes, is_cancelled)?;
+        Ok(record)
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+}
+
+impl Drop for HeldRecord {
+    fn drop(&mut self) {
+        self.account.held_record_bytes.fetch_sub(self.bytes, Relaxed);
+    }
+}
+
 impl Charge {
     /// Raises the charge to at least `bytes`, and waits until the process has that memory. The
     /// caller must hold no lock and no epoch.

@@ -17,6 +17,7 @@ use std::sync::{Arc, OnceLock};
 
 use ferric_io::platform::trim_memory;
 
+pub(crate) use background::HeldRecord;
 pub use background::NoMemory;
 pub use gauge::FreeMemory;
 use gauge::Gauge;
@@ -86,6 +87,8 @@ pub struct Account {
     start_round: OnceLock<Box<dyn Fn() + Send + Sync>>,
     gauge: OnceLock<Gauge>,
     queue: background::Queue,
+    /// The sum of all [`HeldRecord`]s.
+    held_record_bytes: AtomicU64,
     waits: AtomicU64,
     refusals: AtomicU64,
 }
@@ -102,6 +105,7 @@ impl Account {
             start_round: OnceLock::new(),
             gauge: OnceLock::new(),
             queue: background::Queue::default(),
+            held_record_bytes: AtomicU64::new(0),
             waits: 0.into(),
             refusals: 0.into(),
         })

@@ -230,3 +230,15 @@ fn growing_work_is_stopped_for_good_at_half_of_the_reserve() {
         assert_eq!(outcomes, [true, false, false]);
     });
 }
+
+#[test]
+fn records_for_stalled_peers_get_half_of_the_budget_but_one_may_take_more() {
+    sim::run(1, || {
+        let (account, _free) = measured(u64::MAX / MIB / 2);
+        let hold = |bytes| HeldRecord::reserve(&account, bytes, &|| false).ok();
+        let held: Vec<HeldRecord> = (0..8).filter_map(|_| hold(BUDGET / 5)).collect();
+        assert_eq!((held.len(), account.bytes(Purpose::Transfers)), (2, BUDGET / 5 * 2));
+        drop(held);
+        assert!(hold(BUDGET).is_some());
+    });
+}

@@ -20,7 +20,7 @@ pub use source::Archived;
 pub use stored::Stored;
 
 use crate::Lsn;
-use crate::base::account::{Charge, Purpose};
+use crate::base::account::HeldRecord;
 use crate::base::crc;
 use crate::engine::Engine;
 use crate::format::meta::Meta;
@@ -85,7 +85,7 @@ pub struct Reader<'a> {
     work: u64,
     /// The key of the current record, and its value if that is short.
     record: Vec<u8>,
-    memory: Charge,
+    memory: Option<HeldRecord>,
     /// The events of the table at the position, once they are known.
     arrangement: Option<(Vec<Event<'static>>, SpaceTable)>,
     kept: Kept,
@@ -116,7 +116,7 @@ impl Engine {
     ) -> Result<Reader<'a>, FeedError> {
         let source = Source::new(self.core(), archived, may_block);
         let (record, arrangement) = (Vec::new(), None);
-        let memory = Charge::new(Purpose::Transfers);
+        let memory = None;
         let mut reader =
             Reader { source, position, work: 0, record, memory, arrangement, kept: Kept::Short };
         reader.verify_position()?;
@@ -320,11 +320,15 @@ impl Reader<'_> {
             Kept::Short => value_len <= MAX_VALUE,
         };
         let kept = key_len + if is_kept { value_len } else { 0 };
-        if matches!(self.kept, Kept::Values) && kept > MAX_VALUE {
+        let held = self.memory.as_ref().map_or(MAX_VALUE as u64, HeldRecord::bytes);
+        if matches!(self.kept, Kept::Values) && kept as u64 > held {
+            self.record = Vec::new();
+            self.memory = None;
             let core = source.core;
             let reserved =
-                self.memory.reserve(core.residency.account(), kept as u64, &|| core.is_closed());
-            reserved.map_err(|_| FeedError::WouldBlock)?;
+                HeldRecord::reserve(core.residency.account(), kept as u64, &|| core.is_closed());
+            self.memory = Some(reserved.map_err(|_| FeedError::WouldBlock)?);
+            self.record.reserve_exact(kept);
         }
         let mut sum = checksum(address, &head);
         self.record.clear();
