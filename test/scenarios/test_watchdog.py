@@ -97,7 +97,10 @@ def test_a_cluster_serves_again_after_its_leader_is_stuck(cluster, kind):
         return next((node for node in nodes if get(node, path)[0] == status), None)
 
     leader = wait_until("there is a leader", lambda: first_with("/health/leader", 200))
+    reader = next(node for node in nodes if node is not leader).connect()
     with send(leader, "DEBUG", "HANG", kind, FOR_EVER_S):
+        # One of these reads waits on the leader, and has to move to the next one.
+        wait_until("it is stuck", lambda: reader("DBSIZE") and "is stuck" in log_of(leader))
         stuck = wait_until("a node is not live", lambda: first_with("/health/live", 503))
         assert wait_until("a node leads", lambda: first_with("/health/leader", 200)) is not stuck
         others = [node for node in nodes if node is not stuck]

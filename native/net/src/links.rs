@@ -390,9 +390,16 @@ impl Shared {
         is_wanted: &AtomicBool,
     ) -> io::Result<()> {
         let mut shutdown = Shutdown::default();
+        let was_stuck = watchdog::is_stuck();
         watchdog::watch_thread();
         loop {
             watchdog::progress();
+            // The peer would wait for its running commands for as long as the link lasts. Now it
+            // asks the next leader for their outcome.
+            if watchdog::is_stuck() && !was_stuck && self.server.get().is_none_or(|it| !it.leads())
+            {
+                return Err(io::Error::other("this node is stuck"));
+            }
             socket.alarm.is_due.store(false, Ordering::SeqCst);
             // Receive first, so that a pause of this process is not mistaken for the peer's
             // silence.
