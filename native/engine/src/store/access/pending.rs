@@ -57,11 +57,16 @@ pub(super) struct Origin {
     shard: u16,
     hash: u32,
     bytes: Box<[u8]>,
+    /// The length of the value's records.
+    pub value_len: usize,
 }
 
 impl Origin {
-    pub(super) fn of(&Key { space, shard, hash, bytes }: &Key<'_>) -> Arc<Origin> {
-        Arc::new(Origin { space, shard, hash, bytes: bytes.into() })
+    pub(super) fn of(
+        &Key { space, shard, hash, bytes }: &Key<'_>,
+        value_len: usize,
+    ) -> Arc<Origin> {
+        Arc::new(Origin { space, shard, hash, bytes: bytes.into(), value_len })
     }
 
     pub(super) fn key(&self) -> Key<'_> {

@@ -83,15 +83,21 @@ impl Locked<'_, '_> {
     /// The key is not in memory, or damaged.
     pub fn shares_on_rename(&mut self, key: &Key<'_>) -> Result<bool, ReadError> {
         let Newest::Stored(key) = self.newest(key) else { return Ok(false) };
-        self.is_shareable(&key, Source::Deleted)
+        Ok(self.shareable_len(&key, Source::Deleted)?.is_some())
     }
 
-    fn is_shareable(&mut self, stored: &Key<'_>, becomes: Source) -> Result<bool, ReadError> {
+    /// The length of the key's records, if they can be shared.
+    fn shareable_len(
+        &mut self,
+        stored: &Key<'_>,
+        becomes: Source,
+    ) -> Result<Option<usize>, ReadError> {
         if self.access.transaction.as_ref().is_some_and(|it| it.arrangement.is_some()) {
-            return Ok(false);
+            return Ok(None);
         }
         let found = self.locate_part(stored, Part::Value)?;
-        Ok(found.is_some_and(|found| self.records_of(stored, &found, becomes).is_some()))
+        let base = found.and_then(|found| self.records_of(stored, &found, becomes));
+        Ok(base.map(|base| (base.image_len + base.carried_bytes) as usize))
     }
 
     /// [`Locked::share`] in a transaction.
@@ -110,27 +116,30 @@ impl Locked<'_, '_> {
             return Ok(true);
         }
         let (origin, deltas) = match self.newest(source) {
-            Newest::Stored(key) => (Some(Origin::of(&key)), &[][..]),
+            Newest::Stored(key) => (Some(Origin::of(&key, 0)), &[][..]),
             Newest::Pending(place) => {
                 let change = self.transaction().pending.at(place);
                 if !change.exists() {
                     return Ok(false);
                 }
-                let origin = || change.origin.clone().unwrap_or_else(|| Origin::of(&change.key()));
+                let origin =
+                    || change.origin.clone().unwrap_or_else(|| Origin::of(&change.key(), 0));
                 (change.deltas().map(|_| origin()), change.deltas().unwrap_or_default())
             }
             Newest::Gone => return Ok(false),
         };
         let copied = (becomes == Source::Kept).then(|| Value::delta(deltas));
-        let is_possible = match &origin {
-            Some(origin) => self.is_shareable(&origin.key(), becomes)?,
+        let origin = match origin {
+            Some(origin) => match self.shareable_len(&origin.key(), becomes)? {
+                Some(len) => Some(Origin::of(&origin.key(), len)),
+                None => return Ok(false),
+            },
             // The transaction has made the value, and will log it under its last name.
-            None => becomes == Source::Deleted,
+            None if becomes == Source::Deleted => None,
+            None => return Ok(false),
         };
-        if is_possible {
-            self.buffer_given(source, target, meta, becomes, copied, origin)?;
-        }
-        Ok(is_possible)
+        self.buffer_given(source, target, meta, becomes, copied, origin)?;
+        Ok(true)
     }
 
     /// Gives the target `value`, or else the source's pending value.
@@ -157,6 +166,7 @@ impl Locked<'_, '_> {
         let target = transaction.stored_key(target);
         if let Some(origin) = &origin {
             transaction.note_origin(&origin.key());
+            transaction.memory.add_shared(origin.value_len);
         }
         let pending = &mut transaction.pending;
         let value = value.or_else(|| Some(pending.at(of_source.place?).take_value()));

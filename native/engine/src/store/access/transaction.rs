@@ -531,10 +531,10 @@ impl<'e> Access<'e> {
         self.transaction.is_some()
     }
 
-    /// Bytes of the keys and values that the open transaction has written so far.
+    /// Bytes of the keys and values that the open transaction has written or shared so far.
     #[inline]
     pub fn pending_bytes(&self) -> usize {
-        self.transaction.as_ref().map_or(0, |transaction| transaction.bytes)
+        self.transaction.as_ref().map_or(0, |it| it.bytes + it.memory.shared_bytes())
     }
 
     /// About the memory that the open transaction needs until it has committed, if it writes `more`

@@ -50,6 +50,20 @@ fn a_transaction_with_too_many_replies_or_writes_has_no_effect() {
 }
 
 #[test]
+fn copies_that_share_records_count_although_the_commit_may_not_write_them() {
+    let mut store = store();
+    store.write("APPEND value x");
+    let copies = "for i = 1, 40 do redis.call('COPY', 'value', 'copy:' .. i) end";
+    for script in [copies, &format!("{copies} redis.call('SWAPDB', 2, 3)")] {
+        assert!(eval(&store, script).starts_with(REFUSED), "{script}");
+        assert_eq!(store.say("GET n"), "0");
+    }
+    let renames = "for i = 1, 40 do redis.call('RENAME', 'value', 'other') \
+                   redis.call('RENAME', 'other', 'value') end return 1";
+    assert_eq!(eval(&store, renames), "1");
+}
+
+#[test]
 fn a_script_cannot_catch_its_refusal() {
     let mut store = store();
     for script in [
