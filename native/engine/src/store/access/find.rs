@@ -10,7 +10,7 @@ use crate::format::address::{ChainLocation, disk_record};
 use crate::format::error::ReadError;
 use crate::format::meta::Meta;
 use crate::format::record::in_memory::RecordRef;
-use crate::keyspace::chains::Chain;
+use crate::keyspace::chains::{Chain, RewriteOutcome};
 use crate::keyspace::index::{Slot, SlotPosition};
 use crate::keyspace::missing::{Missing, Part};
 use crate::keyspace::shard::{CorruptValue, Shard};
@@ -137,7 +137,8 @@ impl Access<'_> {
     pub(super) fn wait_unlocked(&mut self, set: &mut WorkingSet) {
         self.release_kept();
         let (sender, receiver) = std::sync::mpsc::sync_channel(1);
-        let missing = self.take_missing_into(set);
+        let mut missing = self.take_missing_into(set);
+        self.await_rewrites(&mut missing);
         let _waiting =
             missing.journal.is_some().then(|| watchdog::waiting_for("a conversion to pages"));
         self.core.fetch(
@@ -151,6 +152,25 @@ impl Access<'_> {
         self.guard.repin_after(|| {
             let _ = recv(&receiver);
         });
+    }
+
+    /// Waits for all base rewrites but the first, which is left to the fetch. A commit that were
+    /// tried again after each would take quadratic time. They run in turn, since each needs its
+    /// value in memory.
+    fn await_rewrites(&mut self, missing: &mut Missing) {
+        let core = self.core;
+        let mut values = missing.take_rewrites().into_iter();
+        let Some(first) = values.next() else { return };
+        missing.add_rewrite(first);
+        for value in values {
+            let (sender, receiver) = std::sync::mpsc::sync_channel(1);
+            let done = Box::new(move |outcome| _ = sender.send(outcome));
+            core.collections.objects().request_rewrite(value, done);
+            // After a failure, the next attempt finds out why.
+            if self.guard.repin_after(|| recv(&receiver)) != Ok(RewriteOutcome::Done) {
+                return;
+            }
+        }
     }
 
     /// Notes what an upcoming command will need from disk, so that all of it can be fetched at

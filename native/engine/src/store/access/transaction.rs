@@ -607,6 +607,7 @@ impl<'e> Access<'e> {
                 if !(waits && outcome == Err(WriteError::Cold) && locked.access.has_missing()) {
                     return outcome;
                 }
+                probe::mark("a commit waits for the disk");
                 locked.access.wait_reserved(&mut locked.shards, &mut reserved, &mut fetched);
             }
         })?;

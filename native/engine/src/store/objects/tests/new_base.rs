@@ -99,6 +99,35 @@ fn a_new_expiry_is_refused_if_the_value_is_too_damaged_for_a_new_base() {
 }
 
 #[test]
+fn a_commit_that_needs_many_new_bases_waits_once_for_all() {
+    let _simulation = Simulation::start(1);
+    let store = with_compacted_value();
+    let names: Vec<[u8; 1]> = (b'a'..b'u').map(|letter| [letter]).collect();
+    for name in &names {
+        put(&store, name, KIND, &List::of(&[vec![1; IMAGE_BYTES]]).image());
+        put(&store, b"garbage", 0, &[0; 20_000]);
+        put(&store, b"garbage", 0, &[0; 70_000]);
+    }
+    compact(&store);
+    names.iter().for_each(|name| _ = store.get(0, name).expect("the value"));
+    let rewrites = store.engine.stats().base_rewrites;
+
+    store.run(|access| {
+        access.set_blocking(true);
+        access.begin(None).expect("not contended");
+        access.let_transaction_wait();
+        for name in &names {
+            let key = store.key(access, 0, name);
+            let meta = Meta { kind: KIND, expiry_ms: 2 * NOW, ..Meta::default() };
+            access.lock(&key).write(&[Op::Patch { key, meta, delta: &[] }])?;
+        }
+        Ok(access.commit()?)
+    });
+    assert!(store.engine.stats().base_rewrites >= rewrites + names.len() as u64 / 2);
+    assert_eq!(sim::probe::take_marks().get("a commit waits for the disk"), Some(&1));
+}
+
+#[test]
 fn new_bases_do_not_make_each_other_due_again() {
     let _simulation = Simulation::start(1);
     let store = Store::new(1, u64::MAX);
