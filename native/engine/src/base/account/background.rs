@@ -75,8 +75,8 @@ impl Account {
     }
 
     /// A check for background work that can only estimate its memory, to call as it grows. It fails
-    /// for good once the process has only half of its reserve left.
-    pub fn growth_check(self: &Arc<Self>) -> impl Fn() -> Result<(), String> + use<> {
+    /// for good once the process lacks its reserve and the `later` bytes that the work still needs.
+    pub fn growth_check(self: &Arc<Self>, later: u64) -> impl Fn() -> Result<(), String> + use<> {
         let account = Arc::clone(self);
         let checked_at = Mutex::new(None);
         let has_failed = AtomicBool::new(false);
@@ -84,7 +84,7 @@ impl Account {
             let mut checked_at = checked_at.lock();
             if checked_at.is_none_or(|at| time::since(at) >= CHECK_INTERVAL) {
                 *checked_at = Some(time::now());
-                has_failed.fetch_or(!account.has_free(0, RESERVE_BYTES / 2), Relaxed);
+                has_failed.fetch_or(!account.has_free(later, RESERVE_BYTES), Relaxed);
             }
             match has_failed.load(Relaxed) {
                 true => Err("the machine or container does not have enough free memory".into()),
@@ -100,7 +100,7 @@ impl Account {
 }
 
 /// The memory of a long record that a reader of the log keeps until its peer has taken it. That
-/// may be never, so all such records together get only half of the budget.
+/// may be never, so all such records together get only a quarter of the budget.
 pub(crate) struct HeldRecord {
     account: Arc<Account>,
     bytes: u64,
@@ -117,7 +117,7 @@ impl HeldRecord {
         bytes: u64,
         is_cancelled: &dyn Fn() -> bool,
     ) -> Result<HeldRecord, NoMemory> {
-        let add = |held| (held == 0 || held + bytes <= account.budget() / 2).then(|| held + bytes);
+        let add = |held| (held == 0 || held + bytes <= account.budget() / 4).then(|| held + bytes);
         if account.held_record_bytes.fetch_update(Relaxed, Relaxed, add).is_err() {
             thread::sleep(POLL_INTERVAL);
             return Err(NoMemory(bytes));

@@ -218,11 +218,11 @@ fn background_work_gets_half_of_the_reserve_at_last_and_is_denied_more() {
 }
 
 #[test]
-fn growing_work_is_stopped_for_good_at_half_of_the_reserve() {
+fn growing_work_is_stopped_for_good_before_it_takes_the_reserve() {
     sim::run(1, || {
-        let (account, free) = measured(11);
-        let check = account.growth_check();
-        let outcomes = [11, 9, 100].map(|mebibytes| {
+        let (account, free) = measured(31);
+        let check = account.growth_check(10 * MIB);
+        let outcomes = [31, 29, 100].map(|mebibytes| {
             free.store(mebibytes * MIB, Relaxed);
             ferric_runtime::thread::sleep(std::time::Duration::from_secs(1));
             check().is_ok()
@@ -232,12 +232,12 @@ fn growing_work_is_stopped_for_good_at_half_of_the_reserve() {
 }
 
 #[test]
-fn records_for_stalled_peers_get_half_of_the_budget_but_one_may_take_more() {
+fn records_for_stalled_peers_get_a_quarter_of_the_budget_but_one_may_take_more() {
     sim::run(1, || {
         let (account, _free) = measured(u64::MAX / MIB / 2);
         let hold = |bytes| HeldRecord::reserve(&account, bytes, &|| false).ok();
-        let held: Vec<HeldRecord> = (0..8).filter_map(|_| hold(BUDGET / 5)).collect();
-        assert_eq!((held.len(), account.bytes(Purpose::Transfers)), (2, BUDGET / 5 * 2));
+        let held: Vec<HeldRecord> = (0..8).filter_map(|_| hold(BUDGET / 10)).collect();
+        assert_eq!((held.len(), account.bytes(Purpose::Transfers)), (2, BUDGET / 10 * 2));
         drop(held);
         assert!(hold(BUDGET).is_some());
     });

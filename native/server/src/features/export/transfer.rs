@@ -107,7 +107,7 @@ impl Task {
         let mut options = copy.options();
         options.max_memory = reading_bytes;
         // An index takes more while it is built than afterwards.
-        options.check_memory = Some(Arc::new(account.growth_check()));
+        options.check_memory = Some(Arc::new(account.growth_check(reading_bytes)));
         options.cancelled = Arc::clone(&shared.cancelled);
         if let Destination::Save(file) = &mut destination {
             file.reserve_bytes = engine.stats().disk_reserve_bytes;
