@@ -478,6 +478,8 @@ fn keys_that_are_arriving_are_not_evicted() {
     pair.stores[1].write("CONFIG SET maxmemory-policy allkeys-random maxmemory 1");
     drop(pair.stores[1].ask("SET {b} 1"));
     pair.stores[1].write("CONFIG SET maxmemory 0");
+    // Eviction draws among all keys, so it may not have found this one yet.
+    drop(pair.stores[1].ask("DEL {b}"));
     pair.finish(0, |_| {});
     assert_eq!(pair.stores[1].say("DBSIZE"), "500");
 }
