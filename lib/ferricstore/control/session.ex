@@ -14,6 +14,7 @@ defmodule FerricStore.Control.Session do
   """
 
   alias FerricStore.Control.Terminal
+  alias FerricStore.Embedded
   alias FerricStore.HTTP.{HealthHandler, MetricsHandler}
   alias FerricStore.Store.Operation
 
@@ -120,7 +121,7 @@ defmodule FerricStore.Control.Session do
 
   # These two serve `doctor --report`, which has no password, and may find no health port.
   defp run(["info" | sections], socket, _options) do
-    interact(socket, fn -> IO.write(FerricStore.command(["INFO" | sections])) end)
+    interact(socket, fn -> IO.write(Embedded.command(["INFO" | sections], [])) end)
   end
 
   defp run(["get", path], socket, options) do
