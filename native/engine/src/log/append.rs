@@ -64,7 +64,7 @@ fn is_spill(writes: &[Write<'_>]) -> bool {
     ) || matches!(writes, [it] if (it.kind, it.space, it.key) == (NOTE.kind, NOTE.space, NOTE.key))
 }
 
-/// The lead of the unlinked delta at `address`, pointing to the last `Shared` record before it.
+/// The header of the unlinked delta at `address`, pointing to the last `Shared` record before it.
 #[cold]
 fn link(earlier: &[Write<'_>], delta: &Write<'_>, mut address: u64) -> [u8; LEAD_LEN] {
     let shared = earlier.iter().rev().find(|write| {

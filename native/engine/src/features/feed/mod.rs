@@ -61,7 +61,7 @@ pub enum Event<'a> {
 /// Why the log cannot be read at a position.
 #[derive(Debug, thiserror::Error)]
 pub enum FeedError {
-    /// The reader was not allowed to block, or has waited in vain for the memory of a long value.
+    /// The reader was not allowed to block, or the memory for a long value is not available.
     #[error("reading the log would block")]
     WouldBlock,
     /// Compaction has removed [`Position::next_frame`].
