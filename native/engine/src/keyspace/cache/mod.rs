@@ -287,7 +287,7 @@ impl Cache {
                 self.queue(which).pass(&oldest, guard);
             } else if stays && self.keep((which, QueueKind::Main), &oldest, repoint, guard) {
                 done += oldest.copied_bytes();
-            } else if !pins.contains((oldest.head.space, oldest.head.hash)) {
+            } else if !pins.keeps_value((oldest.head.space, oldest.head.hash)) {
                 self.evict(which, &oldest, repoint, guard);
             } else if self.keep((which, QueueKind::Pinned), &oldest, repoint, guard) {
                 done += oldest.copied_bytes();
@@ -311,7 +311,7 @@ impl Cache {
         let mut evictions_left = MAX_WORK_BYTES / LOOKUP_COST_BYTES;
         for _ in 0..self.pinned.entries() {
             let Some(oldest) = self.pinned.oldest(guard) else { break };
-            if oldest.head.is_dead() || !pins.contains((oldest.head.space, oldest.head.hash)) {
+            if oldest.head.is_dead() || !pins.keeps_value((oldest.head.space, oldest.head.hash)) {
                 if evictions_left == 0 {
                     return false;
                 }

@@ -12,6 +12,7 @@ use ferric_test_support::{Deadline, eventually};
 use proptest::prelude::*;
 
 use super::*;
+use crate::keyspace::working_set::Pin;
 use crate::format::address::CACHE;
 use crate::format::record::in_memory::RecordRef;
 use crate::format::record::{self, Header, Kind};
@@ -519,12 +520,12 @@ fn pinned_entries_stay_even_beyond_the_limit_and_leave_once_released() {
     for value_len in [600, 40_000] {
         let (mut model, count) = (Model::new(LIMIT), 2 * LIMIT as u32 / value_len);
         (0..4 * count).for_each(|key| model.write(key, value_len as usize, false));
-        (0..count).for_each(|key| model.pins.add((SPACE, key)));
+        (0..count).for_each(|key| model.pins.add(Pin::Value((SPACE, key))));
         (0..2 * count).for_each(|key| model.read(key));
         model.limit(LIMIT, 1 << 16);
         assert!((0..count).all(|key| model.is_cached(key)));
         // The one that stays pinned must not shield the others.
-        (1..count).for_each(|key| model.pins.remove((SPACE, key)));
+        (1..count).for_each(|key| model.pins.remove(Pin::Value((SPACE, key))));
         (2 * count..4 * count).for_each(|key| model.read(key));
         assert!(model.is_cached(0) && !(1..count).any(|key| model.is_cached(key)));
         assert!(model.cache.bytes() <= LIMIT + (3 << 16), "{}", model.cache.bytes());

@@ -358,7 +358,7 @@ impl Chains {
                 !chain.is_kept
                     && !chain.is_being_written
                     && chain.journal().is_none()
-                    && !pins.contains((space, chain.hash))
+                    && !pins.keeps_value((space, chain.hash))
             },
         )
     }

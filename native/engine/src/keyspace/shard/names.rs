@@ -107,7 +107,7 @@ impl Names {
             if dropped == TRIM_BATCH {
                 return false;
             }
-            if limit.pins.contains(key) {
+            if limit.pins.keeps_name(key) {
                 self.order.rotate_left(1);
                 skips -= 1;
             } else {
@@ -133,6 +133,7 @@ impl Names {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::keyspace::working_set::Pin;
 
     #[test]
     fn the_oldest_names_are_evicted_unless_commands_need_them() {
@@ -140,11 +141,11 @@ mod tests {
         let pins = &PinnedKeys::default();
         let small = NameLimit { bytes: 10 * name.bytes(), pins };
         let (mut names, id) = (Names::default(), |n: u32| (u64::from(n), (0, n)));
-        (0..5_000).for_each(|n| pins.add((0, n)));
+        (0..5_000).for_each(|n| pins.add(Pin::Name((0, n))));
         (0..5_000).for_each(|n| names.insert(id(n), name.clone(), small));
         while !names.trim(small) {}
         assert!((0..5_000).all(|n| names.get(n).is_some()));
-        (1..5_000).for_each(|n| pins.remove((0, n)));
+        (1..5_000).for_each(|n| pins.remove(Pin::Name((0, n))));
         while !names.trim(small) {}
         (5_000..5_020).for_each(|n| names.insert(id(n), name.clone(), small));
         names.insert(id(5_019), name.clone(), small);

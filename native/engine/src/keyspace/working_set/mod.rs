@@ -27,7 +27,7 @@ use ferric_runtime::sync::Mutex;
 
 use crate::base::account::{self, Account, Purpose, SMALL_WORK_BYTES};
 use crate::keyspace::fetch::Waiter;
-pub(crate) use pins::{KeyId, PinnedKeys};
+pub(crate) use pins::{KeyId, Pin, PinnedKeys};
 use turns::{Charge, Turns};
 
 /// Working sets get the memory for objects and records divided by this, and at least the minimum.
@@ -57,6 +57,15 @@ pub(crate) struct Item {
     pub key: KeyId,
     pub address: u64,
     pub form: Form,
+}
+
+impl Item {
+    fn pin(self) -> Pin {
+        match self.form {
+            Form::Name => Pin::Name(self.key),
+            Form::Record | Form::Object(_) => Pin::Value(self.key),
+        }
+    }
 }
 
 /// An item that a fetch brings into memory.
@@ -194,14 +203,14 @@ impl Holder {
         for &Wanted { item, bytes, is_ahead } in wanted {
             if is_ahead {
                 charge.ahead_bytes += bytes;
-                charge.ahead.push(item.key);
+                charge.ahead.push(item.pin());
             } else if progress.needed.insert(item) {
                 charge.needed_bytes += bytes;
                 progress.count(item.key, bytes, &self.sets.account);
             } else {
                 continue;
             }
-            self.sets.pins.add(item.key);
+            self.sets.pins.add(item.pin());
         }
         // A command that is woken for another reason repeats a fetch that is still in flight.
         let is_futile = progress.needed.len() == known
@@ -232,7 +241,7 @@ impl Drop for Holder {
         let (sets, number) = (&self.sets, self.number);
         let Progress { needed, small_bytes, has_account, .. } =
             std::mem::take(&mut *self.progress.lock());
-        needed.into_iter().for_each(|item| sets.pins.remove(item.key));
+        needed.into_iter().for_each(|item| sets.pins.remove(item.pin()));
         sets.small_bytes.fetch_sub(small_bytes, Ordering::Relaxed);
         if !has_account {
             return;

@@ -38,7 +38,7 @@ impl Scene {
     }
 
     fn is_pinned(&self, hash: u32) -> bool {
-        self.sets.pins.contains((0, hash))
+        self.sets.pins.keeps_value((0, hash))
     }
 }
 

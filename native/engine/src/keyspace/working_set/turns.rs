@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use ferric_runtime::random::HashMap;
 
-use super::pins::KeyId;
+use super::pins::Pin;
 
 /// Rounds of the budget, of 100 ms each, after which a turn ends.
 pub(super) const TURN_ROUNDS: u64 = 3;
@@ -36,7 +36,7 @@ struct Account {
     needed_bytes: u64,
     ahead_bytes: u64,
     /// The keys that were read ahead.
-    ahead: Vec<KeyId>,
+    ahead: Vec<Pin>,
 }
 
 /// What a fetch adds to its working set.
@@ -44,7 +44,7 @@ struct Account {
 pub(super) struct Charge {
     pub needed_bytes: u64,
     pub ahead_bytes: u64,
-    pub ahead: Vec<KeyId>,
+    pub ahead: Vec<Pin>,
 }
 
 /// The accounts of all working sets, by their numbers. Each caller waits for one fetch at a time,
@@ -119,7 +119,7 @@ impl Turns {
     }
 
     /// Closes an account, and returns the keys that it has read ahead.
-    pub(super) fn remove(&mut self, set: u64) -> Vec<KeyId> {
+    pub(super) fn remove(&mut self, set: u64) -> Vec<Pin> {
         let Some(account) = self.accounts.remove(&set) else { return Vec::new() };
         let (bytes, running) = account.load();
         self.charged -= bytes;
@@ -128,7 +128,7 @@ impl Turns {
     }
 
     /// Ends the turns that have lasted too long, and returns the keys that they have read ahead.
-    pub(super) fn next_round(&mut self) -> Vec<KeyId> {
+    pub(super) fn next_round(&mut self) -> Vec<Pin> {
         self.round += 1;
         let mut released = Vec::new();
         for account in self.accounts.values_mut() {

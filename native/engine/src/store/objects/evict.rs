@@ -208,7 +208,7 @@ impl Core {
         let Some((space, handle)) = locate_chain(shard, value) else { return };
         let end = shard.spaces[space].chains.get(handle).map(|chain| chain.end(false, true));
         let is_needed = shard.view.reservation.protects(value.hash)
-            || self.residency.pins().contains((value.space, value.hash));
+            || self.residency.pins().keeps_value((value.space, value.hash));
         let discarded = match end {
             Some(Eviction::Plain) if !is_needed => Self::flatten(shard, space, handle),
             _ => None,

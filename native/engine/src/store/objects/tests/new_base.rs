@@ -8,6 +8,7 @@ use ferric_runtime::sim::{self, Simulation};
 use super::*;
 use crate::format::record::frame::{self, BLOCK};
 use crate::format::record::total_len;
+use crate::keyspace::working_set::{Form, Item, Wanted};
 use crate::log::{Grant, SegmentState, TIERS};
 use crate::maintenance::compaction::{Compactor, Effort, Goal, Planned};
 
@@ -157,4 +158,27 @@ fn new_bases_do_not_make_each_other_due_again() {
     let goal = Goal { effort: Effort::Normal, copy, only: None, costly };
     let planned = Compactor::new(core, files, Arc::default(), &options).plan(&goal);
     assert!(matches!(planned, Planned::Nothing));
+}
+
+/// A transaction that sets the expiry of many cold keys holds all their names, and is charged for
+/// no more. The values that their new bases load must not pile up.
+#[test]
+fn holding_the_name_of_a_key_does_not_keep_its_value_in_memory() {
+    let _simulation = Simulation::start(1);
+    for (form, is_kept) in [(Form::Name, false), (Form::Object(0), true)] {
+        let store = with_compacted_value();
+        let (core, mut held) = (store.core(), crate::WorkingSet::default());
+        let space = core.keyspace.shards()[usize::from(route(NAME, 2))].read().spaces[0].id;
+        let item = Item { key: (space, core.hash(NAME)), address: 0, form };
+        let wanted = [Wanted { item, bytes: 0, is_ahead: false }];
+        held.holder(core.residency.working_sets()).add_at_once(&wanted, Box::new(|| {}))();
+
+        // An object that was just used is spared.
+        store.clock.set(NOW + 10_000);
+        core.time.now_ms();
+        core.collections.objects().set_limit(0);
+        core.trim_objects(0);
+        let used = core.collections.objects().heap.used();
+        assert_eq!(used >= IMAGE_BYTES as u64, is_kept, "{form:?}: {used} bytes");
+    }
 }
