@@ -1,4 +1,6 @@
-//! Bar charts of ratios, as SVG.
+//! Bar charts of ratios and of latencies, as SVG.
+
+use ferric_harness::report::short;
 
 use crate::tables::Table;
 
@@ -7,6 +9,10 @@ const LABEL_WIDTH: f64 = 290.0;
 const BAR_WIDTH: f64 = 410.0;
 const ROW_HEIGHT: f64 = 22.0;
 const TOP: f64 = 40.0;
+/// Leaves room for two figures after the longest bar.
+const LATENCY_BAR_WIDTH: f64 = 370.0;
+const BLUE: &str = "#5b9bd5";
+const ORANGE: &str = "#e3a14f";
 
 /// A table row: the median ratio, and the lowest and highest.
 #[derive(Debug, PartialEq)]
@@ -51,7 +57,7 @@ fn draw(title: &str, groups: &[(&Option<String>, Vec<Bar>)], peer: &str) -> Opti
             y += ROW_HEIGHT;
         }
         for bar in bars {
-            let colour = if bar.median >= 1.0 { "#5b9bd5" } else { "#e3a14f" };
+            let colour = if bar.median >= 1.0 { BLUE } else { ORANGE };
             body += &text(LABEL_WIDTH - 8.0, y + 15.0, r#"text-anchor="end""#, &bar.label);
             body += &format!(
                 "<rect x=\"{LABEL_WIDTH}\" y=\"{}\" width=\"{:.1}\" height=\"16\" fill=\"{colour}\"/>\n\
@@ -69,12 +75,80 @@ fn draw(title: &str, groups: &[(&Option<String>, Vec<Bar>)], peer: &str) -> Opti
     body +=
         &format!("<path d=\"M{:.1} {TOP}V{y}\" stroke=\"#555\" stroke-dasharray=\"3\"/>\n", x(1.0));
     body += &text(x(1.0), y + 15.0, r#"text-anchor="middle""#, peer);
-    Some(format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{WIDTH}\" height=\"{}\" \
+    Some(document(&body, y + 26.0))
+}
+
+/// The latencies of one load in one run, which share a scale.
+pub struct Panel {
+    heading: String,
+    rows: Vec<Latency>,
+}
+
+struct Latency {
+    command: String,
+    server: String,
+    p50_ms: f64,
+    p99_ms: f64,
+}
+
+/// The rows of `load` in a table of `tail --loads`, without the floor; `None` if there are none.
+pub fn panel(heading: &str, table: &Table, load: &str) -> Option<Panel> {
+    let mut rows = table.rows();
+    let header = rows.next()?;
+    let latency = |row: Vec<&str>| {
+        let cell = |name: &str| row.get(header.iter().position(|cell| *cell == name)?).copied();
+        let milliseconds = |name: &str| Some(cell(name)?.parse::<f64>().ok()? / 1e3);
+        Some(Latency {
+            command: cell("load")?.strip_prefix(load)?.strip_prefix(' ')?.to_owned(),
+            server: cell("server").filter(|server| *server != "floor")?.to_owned(),
+            p50_ms: milliseconds("p50, µs")?,
+            p99_ms: milliseconds("p99, µs")?,
+        })
+    };
+    let rows: Vec<_> = rows.filter_map(latency).collect();
+    (!rows.is_empty()).then(|| Panel { heading: heading.to_owned(), rows })
+}
+
+/// A dark bar for each p50, on a light one for the p99.
+pub fn latencies(title: &str, panels: &[Panel]) -> String {
+    let mut body = text(10.0, 22.0, r#"font-size="15" font-weight="bold""#, title);
+    let mut y = TOP;
+    for panel in panels {
+        body += &text(10.0, y + 16.0, r#"font-weight="bold""#, &panel.heading);
+        y += ROW_HEIGHT;
+        let largest = panel.rows.iter().map(|row| row.p99_ms).fold(f64::MIN_POSITIVE, f64::max);
+        let width = |milliseconds: f64| milliseconds / largest * LATENCY_BAR_WIDTH;
+        for rows in panel.rows.chunk_by(|a, b| a.command == b.command) {
+            body += &text(30.0, y + 15.0, "", &rows[0].command);
+            for row in rows {
+                let colour = if row.server == "FerricStore" { BLUE } else { ORANGE };
+                body += &text(LABEL_WIDTH - 8.0, y + 15.0, r#"text-anchor="end""#, &row.server);
+                for (milliseconds, opacity) in [(row.p99_ms, 0.4), (row.p50_ms, 1.0)] {
+                    body += &format!(
+                        "<rect x=\"{LABEL_WIDTH}\" y=\"{}\" width=\"{:.1}\" height=\"16\" \
+                         fill=\"{colour}\" opacity=\"{opacity}\"/>\n",
+                        y + 3.0,
+                        width(milliseconds),
+                    );
+                }
+                let figures = format!("{} / {}", short(row.p50_ms), short(row.p99_ms));
+                body += &text(LABEL_WIDTH + width(row.p99_ms) + 6.0, y + 15.0, "", &figures);
+                y += ROW_HEIGHT;
+            }
+            y += ROW_HEIGHT / 2.0;
+        }
+    }
+    let legend = "p50 (dark) / p99 (light) in ms. Shorter is better. Each part has its own scale.";
+    body += &text(10.0, y + 15.0, "", legend);
+    document(&body, y + 26.0)
+}
+
+fn document(body: &str, height: f64) -> String {
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{WIDTH}\" height=\"{height}\" \
          font-family=\"sans-serif\" font-size=\"12\">\n\
-         <rect width=\"100%\" height=\"100%\" fill=\"#fff\"/>\n{body}</svg>\n",
-        y + 26.0
-    ))
+         <rect width=\"100%\" height=\"100%\" fill=\"#fff\"/>\n{body}</svg>\n"
+    )
 }
 
 fn bars(table: &Table) -> Vec<Bar> {

@@ -98,7 +98,8 @@ fn measure(name: &str, arguments: &str, commit: &str, options: &Options) -> Resu
     // The quotes are for a reader's shell.
     let mut words: Vec<_> = arguments.split(' ').map(|word| word.trim_matches('\'')).collect();
     let mut origin = origin(arguments, commit)?;
-    if WITH_PEERS.contains(&words[0]) {
+    // The named loads of `tail` choose their peer, and name it in their rows.
+    if WITH_PEERS.contains(&words[0]) && !words.contains(&"--loads") {
         let peers = required(options, "peers")?;
         words.extend(["--peers", peers]);
         origin += &format!("\nPeers: {}.", versions(peers)?);

@@ -35,6 +35,7 @@ pub struct Page<'a> {
     anchor: String,
     latest: Vec<Table>,
     bars: Vec<&'a str>,
+    panels: Vec<chart::Panel>,
     quantities: &'a str,
     hides_targets: bool,
 }
@@ -73,15 +74,22 @@ impl<'a> Page<'a> {
                 self.summary += &format!("| [{label}](#{}) | {cells} |\n", self.anchor);
             }
             "@bar" => self.bars.push(rest),
+            "@latencies" => {
+                let (load, heading) = rest.split_once(" | ").ok_or("expected LOAD | HEADING")?;
+                let panel = self.latest.first().and_then(|it| chart::panel(heading, it, load));
+                self.panels.push(panel.ok_or("the last run has no latencies of this load")?);
+            }
             "@chart" => {
                 let (name, title) = rest.split_once(' ').ok_or("expected a name and a title")?;
                 let svg = match self.latest.first() {
+                    _ if !self.panels.is_empty() => Some(chart::latencies(title, &self.panels)),
                     Some(table) if !self.bars.is_empty() => {
                         chart::selected(title, table, &self.bars)
                     }
                     _ => chart::ratios(title, &self.latest),
                 };
                 self.bars.clear();
+                self.panels.clear();
                 self.charts.push((name, svg.ok_or("no ratios for the chart")?));
                 self.text += &format!("![{title}](images/{name}.svg)\n");
             }
@@ -109,6 +117,25 @@ mod tests {
         assert!(page.contains("old command") && !page.contains("new command"));
         assert!(page.contains("| [Wait](#a-b) | Redis | Worse | 7.00 times the memory |"));
         assert_eq!(Page::render(TEMPLATE, &page).unwrap().text, page);
+    }
+
+    #[test]
+    fn a_latency_chart_has_one_load_from_each_run_without_the_floor() {
+        let template = "@run a x\n@latencies web | Local\n@run b y\n@latencies web | Remote\n\
+            @chart c Title\n";
+        let header = "| load | server | p50, µs | p99, µs |\n|---|\n";
+        let local = "| web SET | A | 50 | 120 |\n| web SET | floor | 1 | 2 |\n\
+            | jobs SET | B | 3 | 4 |\n";
+        let remote = "| web GET | A | 6500 | 19100 |\n";
+        let results =
+            marked("a", &format!("{header}{local}")) + &marked("b", &format!("{header}{remote}"));
+        let page = Page::render(template, &results).unwrap();
+        let svg = &page.charts[0].1;
+        for expected in [">Local<", ">0.05 / 0.12<", ">Remote<", ">6.50 / 19.1<"] {
+            assert!(svg.contains(expected), "{expected}");
+        }
+        assert!(!svg.contains(">floor<") && !svg.contains(">B<"));
+        assert!(Page::render(&template.replace("web", "mail"), &results).is_err());
     }
 
     #[test]

@@ -9,7 +9,6 @@
 //! The client is redis-benchmark, or a lighter one (`--light`). The compared servers are measured
 //! in turn, so that background load affects all of them alike. See the folder's README.
 
-mod floor;
 mod matrix;
 mod measure;
 mod table;
@@ -20,7 +19,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use ferric_bench_servers::{is_selected, suspend, take_turn};
+use ferric_bench_servers::{floor, is_selected, suspend, take_turn};
 use ferric_harness::contest::{self, Contestants};
 use ferric_harness::machine;
 use ferric_harness::options::Options;

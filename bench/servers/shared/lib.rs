@@ -1,6 +1,7 @@
 //! What the benchmarks share: starting and isolating servers, and real client programs.
 
 pub mod contender;
+pub mod floor;
 pub mod workloads;
 
 use std::io;

@@ -1,6 +1,7 @@
 //! Measures the tail latency of GET and SET at a fixed arrival rate, which is the same for every
 //! server. `--help` lists the options; see bench/README.md.
 
+mod loads;
 mod stream;
 mod table;
 
@@ -18,7 +19,7 @@ use ferric_harness::report::{Report, short};
 use ferric_harness::server::{Durability, Scratch, Server, Settings};
 use ferric_resp::Value;
 
-use stream::{Shape, Stream};
+use stream::{Arrivals, Shape, Stream};
 use table::{Run, Tables};
 
 type Failure = Box<dyn std::error::Error>;
@@ -26,9 +27,12 @@ type Failure = Box<dyn std::error::Error>;
 const HELP: &str = "bench-tail [--durability quorum|async] [--percent N,N… (50,80) | --rate N]
         [--seconds N (10)] [--runs N (3)] [--clients N (50)] [--pipeline N (16)]
         [--value BYTES (256)] [--keys N (100000)] [--server PATH|redis] [--out FILE]
-        [--peers PROGRAM,PROGRAM… | --alone | --port N]";
+        [--peers PROGRAM,PROGRAM… | --alone | --port N]
+bench-tail --loads all|NAME,NAME… [--seconds N (30)] [--runs N (3)] [--clients N (200)]
+        [--server PATH|redis] [--out FILE] [--peers PROGRAM,PROGRAM… | --alone]";
 
 const OPTIONS: &[&str] = &[
+    "loads",
     "durability",
     "percent",
     "rate",
@@ -69,6 +73,9 @@ fn main() -> ExitCode {
 
 fn run() -> Result<(), Failure> {
     let options = Options::from_process(OPTIONS, &["alone"])?;
+    if options.has("loads") {
+        return loads::run(&options);
+    }
     let plan = Plan::parse(&options)?;
     let mut tables = Tables::default();
     if let Some(port) = options.number("port")? {
@@ -99,12 +106,16 @@ fn run() -> Result<(), Failure> {
     Ok(report.publish(options.text("out"))?)
 }
 
+fn positive(options: &Options, name: &str) -> Result<Option<u64>, String> {
+    match options.number(name)? {
+        Some(0) => Err(format!("--{name} must be at least 1")),
+        number => Ok(number),
+    }
+}
+
 impl Plan {
     fn parse(options: &Options) -> Result<Plan, Failure> {
-        let positive = |name| match options.number(name)? {
-            Some(0) => Err(format!("--{name} must be at least 1")),
-            number => Ok(number),
-        };
+        let positive = |name| positive(options, name);
         if !matches!(options.text("durability"), None | Some("quorum" | "async")) {
             return Err("--durability takes quorum or async".into());
         }
@@ -112,6 +123,7 @@ impl Plan {
         let percents = percents.map(|text| text.parse().ok().filter(|it| (1..=100).contains(it)));
         Ok(Plan {
             shape: Shape {
+                arrivals: Arrivals::Even,
                 connections: positive("clients")?.unwrap_or(50).next_multiple_of(2) as usize,
                 pipeline: positive("pipeline")?.unwrap_or(16),
                 values: Values::of(positive("value")?.unwrap_or(256) as usize),
@@ -136,6 +148,10 @@ fn start(
     if !options.has("alone") {
         all.extend(peers(options, durability));
     }
+    start_all(all, scratch, shape)
+}
+
+fn start_all(all: Vec<Settings>, scratch: &Scratch, shape: Shape) -> Result<Vec<Target>, Failure> {
     let start = |(index, settings): (usize, Settings)| {
         let data_dir = scratch.path().join(index.to_string());
         let server = Server::start(Settings { data_dir, ..settings })?;
@@ -217,6 +233,7 @@ struct Counters {
     cpu_seconds: f64,
     checkpoints: f64,
     compactions: f64,
+    is_rewriting: bool,
 }
 
 impl Counters {
@@ -233,6 +250,7 @@ impl Counters {
             cpu_seconds: cpu.iter().filter_map(|part| field(&format!("used_cpu_{part}"))).sum(),
             checkpoints: field("checkpoints").unwrap_or(0.0),
             compactions: field("merges").or_else(|| field("aof_rewrites")).unwrap_or(0.0),
+            is_rewriting: field("aof_rewrite_in_progress") == Some(1.0),
         })
     }
 }

@@ -10,11 +10,10 @@ use ferric_harness::dataset::{KEY_BYTES, Values, key};
 use ferric_harness::rng::Rng;
 use ferric_load::Histogram;
 
-/// The commands, in the order of [`Outcome::latencies`]. Connections alternate between them, so
-/// that a GET is never queued behind a SET on its own connection.
+/// The commands, in the order of [`Outcome::latencies`].
 pub const COMMANDS: [&str; 2] = ["GET", "SET"];
 
-/// Percentage of SETs that create a key. The others overwrite one.
+/// Percentage of SETs that create a key, with [`Arrivals::Even`]. The others overwrite one.
 const NEW_KEY_PERCENT: u64 = 25;
 
 /// Unmeasured start of a run, in which a resumed server fires its overdue timers.
@@ -25,10 +24,21 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 const READ_BUFFER_BYTES: usize = 256 << 10;
 
+/// When requests are due, and which connection takes them.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Arrivals {
+    /// At equal intervals, on each connection in turn. Connections alternate between the commands,
+    /// so that a GET is never queued behind a SET on its own connection.
+    Even,
+    /// As a Poisson process, on an idle connection. A request that finds none waits in the client.
+    Random { write_percent: u64 },
+}
+
 /// The parameters of a stream.
 #[derive(Clone, Copy)]
 pub struct Shape {
-    /// An even number.
+    pub arrivals: Arrivals,
+    /// With [`Arrivals::Even`], an even number.
     pub connections: usize,
     /// Commands that arrive together on one connection.
     pub pipeline: u64,
@@ -73,16 +83,20 @@ impl Stream {
     /// Sends `rate` requests per second. Without a rate, measures the capacity by keeping as many
     /// pipelines in flight as there are connections.
     pub fn run(&mut self, port: u16, rate: Option<f64>, time: Duration) -> Result<Outcome> {
-        let Shape { connections: count, pipeline, .. } = self.shape;
+        let Shape { arrivals, connections: count, pipeline, .. } = self.shape;
         let mut connections =
             (0..count).map(|_| Connection::open(port)).collect::<Result<Vec<_>>>()?;
         let (mut outcome, mut buffer) = (Outcome::default(), vec![0; READ_BUFFER_BYTES]);
         let (start, mut sent) = (Instant::now(), 0);
         let (measured_from, end) = (start + WARM_UP, start + WARM_UP + time);
-        let next_due = |sent: u64, answered: u64| {
+        let is_random = arrivals != Arrivals::Even;
+        let mut next_arrival_seconds = 0.0;
+        let next_due = |arrival_seconds: f64, in_flight: u64| {
+            let has_room = in_flight < count as u64 * pipeline;
             let due = match rate {
-                Some(rate) => start + Duration::from_secs_f64(sent as f64 / rate),
-                None if sent - answered < count as u64 * pipeline => Instant::now(),
+                Some(_) if is_random && !has_room => return None,
+                Some(_) => start + Duration::from_secs_f64(arrival_seconds),
+                None if has_room => Instant::now(),
                 None => return None,
             };
             (due < end).then_some(due)
@@ -90,25 +104,36 @@ impl Stream {
         loop {
             // Bounded, so that a client that has fallen behind still reads replies.
             for _ in 0..count {
-                let due = next_due(sent, outcome.requests);
+                let due = next_due(next_arrival_seconds, sent - outcome.requests);
                 let Some(due) = due.filter(|due| *due <= Instant::now()) else { break };
-                let index = (sent / pipeline) as usize % count;
+                let index = match arrivals {
+                    Arrivals::Even => (sent / pipeline) as usize % count,
+                    Arrivals::Random { .. } => {
+                        let idle = connections.iter().position(|it| it.unanswered.is_empty());
+                        idle.expect("a request is due only while a connection is idle")
+                    }
+                };
+                let is_set = match arrivals {
+                    Arrivals::Even => index % 2 == 1,
+                    Arrivals::Random { write_percent } => self.rng.chance(write_percent),
+                };
                 let connection = &mut connections[index];
                 for _ in 0..pipeline {
-                    self.append_request(index % 2 == 1, &mut connection.output);
-                    connection.due.push_back(due);
+                    self.append_request(is_set, &mut connection.output);
+                    connection.unanswered.push_back(Request { due, is_set });
                 }
                 outcome.send_delay.add(due.elapsed());
                 connection.send()?;
                 sent += pipeline;
+                next_arrival_seconds += rate.map_or(0.0, |rate| self.gap_seconds(rate));
             }
-            let due = next_due(sent, outcome.requests);
+            let due = next_due(next_arrival_seconds, sent - outcome.requests);
             if due.is_none() && sent == outcome.requests {
                 outcome.rate = sent as f64 / start.elapsed().as_secs_f64();
                 return Ok(outcome);
             }
             if end.elapsed() >= DRAIN_TIMEOUT {
-                return Err(Error::other("the server does not keep up; choose a lower --rate"));
+                return Err(Error::other("the server does not keep up; choose a lighter load"));
             }
             for index in wait(&connections, due.unwrap_or(end + DRAIN_TIMEOUT))? {
                 let connection = &mut connections[index];
@@ -116,10 +141,11 @@ impl Stream {
                 connection.receive(&mut buffer)?;
                 let (now, mut parsed) = (Instant::now(), 0);
                 while let Some(length) = self.reply_length(&connection.input[parsed..])? {
-                    let due = connection.due.pop_front();
-                    let due = due.ok_or_else(|| Error::other("a reply without a request"))?;
-                    if due >= measured_from {
-                        outcome.latencies[index % 2].add(now - due);
+                    let Some(request) = connection.unanswered.pop_front() else {
+                        return Err(Error::other("a reply without a request"));
+                    };
+                    if request.due >= measured_from {
+                        outcome.latencies[usize::from(request.is_set)].add(now - request.due);
                     }
                     outcome.requests += 1;
                     parsed += length;
@@ -129,8 +155,20 @@ impl Stream {
         }
     }
 
+    /// The time between two arrivals, at `rate` requests per second.
+    fn gap_seconds(&mut self, rate: f64) -> f64 {
+        let mean = self.shape.pipeline as f64 / rate;
+        if self.shape.arrivals == Arrivals::Even {
+            return mean;
+        }
+        // Below 1, so that the logarithm is finite.
+        let uniform = self.rng.below(1 << 53) as f64 / (1u64 << 53) as f64;
+        -(1.0 - uniform).ln() * mean
+    }
+
     fn append_request(&mut self, is_set: bool, out: &mut Vec<u8>) {
-        let is_new = is_set && self.rng.chance(NEW_KEY_PERCENT);
+        let is_even = self.shape.arrivals == Arrivals::Even;
+        let is_new = is_set && is_even && self.rng.chance(NEW_KEY_PERCENT);
         let number = if is_new { self.keys } else { self.rng.below(self.keys) };
         self.keys += u64::from(is_new);
         out.extend_from_slice(if is_set { &self.set_header } else { &self.get_header }.as_bytes());
@@ -138,7 +176,14 @@ impl Stream {
         out.extend_from_slice(b"\r\n");
         if is_set {
             out.extend_from_slice(self.value_header.as_bytes());
+            let value_start = out.len();
             self.shape.values.append(number, self.rng.bits(), out);
+            if !is_even {
+                // The floor finds requests by counting lines.
+                for byte in &mut out[value_start..] {
+                    *byte += u8::from(*byte == b'\n');
+                }
+            }
             out.extend_from_slice(b"\r\n");
         }
     }
@@ -158,12 +203,17 @@ impl Stream {
     }
 }
 
+struct Request {
+    /// The scheduled send time.
+    due: Instant,
+    is_set: bool,
+}
+
 struct Connection {
     socket: TcpStream,
     output: Vec<u8>,
     input: Vec<u8>,
-    /// The scheduled send time of each unanswered request.
-    due: VecDeque<Instant>,
+    unanswered: VecDeque<Request>,
 }
 
 impl Connection {
@@ -171,7 +221,12 @@ impl Connection {
         let socket = TcpStream::connect(("127.0.0.1", port))?;
         socket.set_nodelay(true)?;
         socket.set_nonblocking(true)?;
-        Ok(Connection { socket, output: Vec::new(), input: Vec::new(), due: VecDeque::new() })
+        Ok(Connection {
+            socket,
+            output: Vec::new(),
+            input: Vec::new(),
+            unanswered: VecDeque::new(),
+        })
     }
 
     fn send(&mut self) -> Result<()> {
@@ -200,7 +255,7 @@ impl Connection {
 fn wait(connections: &[Connection], deadline: Instant) -> Result<Vec<usize>> {
     let interest = |connection: &Connection| libc::pollfd {
         // The kernel skips negative descriptors.
-        fd: if connection.due.is_empty() { -1 } else { connection.socket.as_raw_fd() },
+        fd: if connection.unanswered.is_empty() { -1 } else { connection.socket.as_raw_fd() },
         events: libc::POLLIN | if connection.output.is_empty() { 0 } else { libc::POLLOUT },
         revents: 0,
     };
@@ -235,7 +290,55 @@ mod tests {
     use super::*;
 
     fn stream() -> Stream {
-        Stream::new(Shape { connections: 2, pipeline: 1, values: Values::of(16), initial_keys: 1 })
+        stream_of(Arrivals::Even, 16)
+    }
+
+    fn stream_of(arrivals: Arrivals, value_bytes: usize) -> Stream {
+        let values = Values::of(value_bytes);
+        Stream::new(Shape { arrivals, connections: 2, pipeline: 1, values, initial_keys: 1 })
+    }
+
+    #[test]
+    fn random_gaps_are_exponential_with_the_mean_of_the_rate() {
+        let mut stream = stream_of(Arrivals::Random { write_percent: 50 }, 16);
+        let gaps: Vec<_> = (0..10_000).map(|_| stream.gap_seconds(100.0)).collect();
+        assert!((97.0..103.0).contains(&gaps.iter().sum::<f64>()));
+        // A share of 1/e exceeds the mean.
+        assert!((3_500..3_850).contains(&gaps.iter().filter(|gap| **gap > 0.01).count()));
+    }
+
+    #[test]
+    fn a_random_set_adds_no_key_and_has_the_seven_lines_that_the_floor_expects() {
+        let mut stream = stream_of(Arrivals::Random { write_percent: 100 }, 1_000);
+        let mut requests = Vec::new();
+        (0..50).for_each(|_| stream.append_request(true, &mut requests));
+        assert_eq!(requests.iter().filter(|byte| **byte == b'\n').count(), 50 * 7);
+        assert_eq!(stream.keys, 1);
+    }
+
+    #[test]
+    fn random_arrivals_avoid_a_connection_that_waits_for_its_reply() {
+        const ANSWERED_DURING_STALL: usize = 10;
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let port = listener.local_addr().expect("an address").port();
+        let mut stream = stream_of(Arrivals::Random { write_percent: 0 }, 16);
+        let mut request = Vec::new();
+        stream.append_request(false, &mut request);
+        let server = std::thread::spawn(move || {
+            let [stalled, other] = [(); 2].map(|()| listener.accept().expect("a client").0);
+            let answer = |mut socket: &TcpStream| {
+                socket.read_exact(&mut request.clone()).and_then(|()| socket.write_all(b"$-1\r\n"))
+            };
+            (0..ANSWERED_DURING_STALL).for_each(|_| answer(&other).expect("a request"));
+            let queued_bytes = stalled.peek(&mut [0; 1024]).expect("a request");
+            std::thread::scope(|scope| {
+                scope.spawn(|| while answer(&stalled).is_ok() {});
+                while answer(&other).is_ok() {}
+            });
+            queued_bytes / request.len()
+        });
+        stream.run(port, Some(500.0), Duration::ZERO).expect("a run");
+        assert_eq!(server.join().expect("no panic"), 1);
     }
 
     #[test]

@@ -25,6 +25,10 @@ const DURABLE_WRITES: i32 = libc::O_DIRECT | libc::O_DSYNC;
 const DURABLE_WRITES: i32 = libc::O_DSYNC;
 
 /// Starts the server on a thread that lasts as long as this process, and returns its port.
+/// It finds requests by counting lines, so keys and values must not contain a line feed.
+///
+/// # Errors
+/// Its socket or its file in `dir` cannot be created.
 pub fn start(dir: &Path) -> io::Result<u16> {
     let mut listener = TcpListener::bind(([127, 0, 0, 1], 0).into())?;
     let (port, poll) = (listener.local_addr()?.port(), Poll::new()?);
