@@ -1,6 +1,6 @@
 //! The memory limits of this process's control groups, and what the kernel counts toward them.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -15,6 +15,10 @@ use crate::base::platform::{Os, Platform};
 const COUNTED: &[&str] =
     &["anon", "shmem", "sock", "pagetables", "kernel_stack", "slab_unreclaimable", "percpu"];
 const COUNTED_IN_V1: &[&str] = &["total_rss", "total_shmem"];
+/// In version 1, this file has the kernel's memory for threads, rings and files. It includes caches
+/// that the kernel can reclaim, so only this much of it counts beyond the page tables.
+const KERNEL_FILE_IN_V1: &str = "memory.kmem.usage_in_bytes";
+const MAX_KERNEL_BYTES_IN_V1: u64 = 16 << 20;
 /// Reading that file can take long on a large machine, and its sums lag. It therefore only supplies
 /// the part that is not this process's heap, which is measured each time.
 const REFRESH_INTERVAL_MS: u64 = 100;
@@ -52,10 +56,15 @@ fn sum_of(stat: &str, names: &[&str]) -> Option<u64> {
     named.filter_map(|(_, bytes)| bytes.parse().ok()).reduce(u64::saturating_add)
 }
 
-/// The bytes that a group has in use, given the `page_tables` of this process.
-fn counted_bytes(stat: &str, page_tables: u64) -> u64 {
-    let of_v1 = sum_of(stat, COUNTED_IN_V1).map(|bytes| bytes + page_tables);
-    of_v1.or_else(|| sum_of(stat, COUNTED)).unwrap_or(0)
+/// The bytes in use in the group with this `memory.stat`, given the `page_tables` of this process.
+fn counted_bytes(read: Read<'_>, path: &Path, page_tables: u64) -> Option<u64> {
+    let stat = read(path)?;
+    let Some(of_v1) = sum_of(&stat, COUNTED_IN_V1) else {
+        return Some(sum_of(&stat, COUNTED).unwrap_or(0));
+    };
+    let kernel = read(&path.with_file_name(KERNEL_FILE_IN_V1));
+    let kernel = kernel.and_then(|text| text.trim().parse::<u64>().ok()).unwrap_or(0);
+    Some(of_v1 + kernel.clamp(page_tables, page_tables + MAX_KERNEL_BYTES_IN_V1))
 }
 
 /// Measures how much of its limit the process can no longer have.
@@ -105,7 +114,7 @@ impl Usage {
             *due_ms = now_ms + LIMITS_INTERVAL_MS;
         }
         let free = groups.iter().filter_map(|(limit, stat)| {
-            Some(limit.saturating_sub(counted_bytes(&read(stat)?, page_tables)))
+            Some(limit.saturating_sub(counted_bytes(read, stat, page_tables)?))
         });
         free.min().map_or(0, |free| self.limit.saturating_sub(free))
     }
@@ -113,8 +122,6 @@ impl Usage {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::*;
 
     /// What counts toward a limit of 1,000, on a machine of 10,000 and with page tables of 7.
@@ -147,6 +154,8 @@ mod tests {
         let stat = "rss 1\nshmem 1\nhierarchical_memory_limit 1000\ntotal_cache 400\n\
                     total_rss 500\ntotal_rss_huge 200\ntotal_shmem 40\n";
         assert_eq!(counted("4:memory:/", &[("memory/memory.stat", stat)]), 547);
+        let files = [("memory/memory.stat", stat), ("memory/memory.kmem.usage_in_bytes", "60\n")];
+        assert_eq!(counted("4:memory:/", &files), 600);
     }
 
     #[test]
