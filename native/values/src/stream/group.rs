@@ -160,6 +160,11 @@ impl Group {
         self.names.iter().filter_map(|named| self.consumer(named.value))
     }
 
+    /// The consumers in no particular order, which is much quicker.
+    pub fn unordered_consumers(&self) -> impl Iterator<Item = &Consumer> {
+        self.consumers.iter().map(|numbered| &*numbered.value)
+    }
+
     /// Number of consumers.
     pub fn consumer_count(&self) -> usize {
         self.names.len()

@@ -108,18 +108,19 @@ fn summarize(
     };
     put_id(reply, first);
     put_id(reply, last);
-    let mark = reply.begin_deferred();
-    let mut count = 0;
-    for consumer in group.consumers() {
+    let mut owners = Vec::new();
+    for consumer in group.unordered_consumers() {
         budget.spend(reply)?;
-        if consumer.pending_count() > 0 {
-            reply.array(2);
-            reply.bulk(&consumer.name);
-            reply.bulk(itoa::Buffer::new().format(consumer.pending_count()).as_bytes());
-            count += 1;
-        }
+        owners.extend(Some(consumer).filter(|it| it.pending_count() > 0));
     }
-    reply.end_deferred_array(mark, count);
+    owners.sort_unstable_by(|a, b| a.name[..].cmp(&b.name[..]));
+    reply.array(owners.len());
+    for consumer in owners {
+        budget.spend(reply)?;
+        reply.array(2);
+        reply.bulk(&consumer.name);
+        reply.bulk(itoa::Buffer::new().format(consumer.pending_count()).as_bytes());
+    }
     Ok(())
 }
 
