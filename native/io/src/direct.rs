@@ -15,6 +15,7 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use super::posix::{PosixFile, write_fully};
 use super::{
@@ -23,7 +24,7 @@ use super::{
 use crate::uring::{InFlight, Ring, UringReader, UringWrites};
 use crate::write_queue::ThreadWrites;
 
-mod file_system;
+pub(crate) mod file_system;
 mod page_cache;
 pub(crate) mod queued;
 mod unsynced;
@@ -148,6 +149,15 @@ impl Io for DirectIo {
 
     fn remove(&self, path: &Path) -> Result<()> {
         PosixIo.remove(path)
+    }
+
+    fn remove_in_steps(
+        &self,
+        path: &Path,
+        deadline: Instant,
+        next_step: &mut dyn FnMut(u64) -> u64,
+    ) -> Result<()> {
+        PosixIo.remove_in_steps(path, deadline, next_step)
     }
 
     fn remove_dir(&self, dir: &Path) -> Result<()> {

@@ -9,6 +9,7 @@ use std::io::Result;
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 
 mod batch;
 #[cfg(test)]
@@ -102,6 +103,19 @@ pub trait Io: Send + Sync + 'static {
 
     /// Removes a name. Open files and mappings of it stay usable.
     fn remove(&self, path: &Path) -> Result<()>;
+
+    /// [`Io::remove`] for a long file. A file system that discards freed blocks keeps the disk busy
+    /// for all of them at once, so they are freed in steps if nobody else can read the file by the
+    /// `deadline`.
+    /// `next_step` gets the remaining bytes, may wait, and returns how many to free.
+    fn remove_in_steps(
+        &self,
+        path: &Path,
+        _deadline: Instant,
+        _next_step: &mut dyn FnMut(u64) -> u64,
+    ) -> Result<()> {
+        self.remove(path)
+    }
 
     /// Removes an empty directory.
     ///

@@ -6,9 +6,9 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use ferric_runtime::watchdog;
+use ferric_runtime::{thread, time, watchdog};
 
 use super::batch::PoolReader;
 use super::{BatchReader, Descriptors, File, Io, LOCK_FILE, LockGuard, Mapping, OpenMode};
@@ -35,6 +35,17 @@ impl PosixIo {
             OpenMode::Create => private::options(path).create_new(true).open(path),
         };
         Ok(PosixFile { file: file? })
+    }
+}
+
+/// Whether nobody else has the file open, at the `deadline` or before.
+fn await_last_user(file: &fs::File, deadline: Instant) -> bool {
+    const POLL_INTERVAL: Duration = Duration::from_millis(10);
+    loop {
+        match Os::has_other_users(file) {
+            Some(true) if time::now() < deadline => thread::sleep(POLL_INTERVAL),
+            has_others => return has_others == Some(false),
+        }
     }
 }
 
@@ -110,6 +121,31 @@ impl Io for PosixIo {
 
     fn remove(&self, path: &Path) -> Result<()> {
         fs::remove_file(path)
+    }
+
+    fn remove_in_steps(
+        &self,
+        path: &Path,
+        deadline: Instant,
+        next_step: &mut dyn FnMut(u64) -> u64,
+    ) -> Result<()> {
+        let file = OpenOptions::new().write(true).open(path);
+        self.remove(path)?;
+        // Whatever fails from here on, closing the file frees the rest.
+        let Ok(file) = file else { return Ok(()) };
+        let Ok(metadata) = file.metadata() else { return Ok(()) };
+        // A backup has a link to the file. A crash must not bring back the name of a shortened one.
+        let may_shorten = metadata.nlink() == 0
+            && await_last_user(&file, deadline)
+            && path.parent().is_some_and(|dir| self.sync_dir(dir).is_ok());
+        let mut len = if may_shorten { metadata.len() } else { 0 };
+        while len > 0 {
+            len -= next_step(len).clamp(1, len);
+            if file.set_len(len).is_err() {
+                break;
+            }
+        }
+        Ok(())
     }
 
     fn remove_dir(&self, dir: &Path) -> Result<()> {

@@ -1,12 +1,12 @@
 //! Replaces `std::thread`.
 #![allow(missing_docs, reason = "the items are those of std")]
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{self as os, Result};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 pub use std::thread::{ThreadId, panicking};
 
@@ -28,6 +28,35 @@ pub fn sleep(time: Duration) {
 
 pub fn yield_now() {
     if crate::sim::is_active() { sleep(YIELD_TIME) } else { os::yield_now() }
+}
+
+/// Lets waiting threads run, for background work that has just processed `bytes` and holds no lock.
+/// The kernel would otherwise leave them waiting until its next tick, which may be 4 ms away.
+#[inline]
+pub fn give_way(bytes: usize) {
+    /// The clock is read after this many bytes, and a call counts as at least the second number.
+    const CLOCK_BYTES: usize = 32 << 10;
+    const CALL_BYTES: usize = 512;
+    thread_local!(static PROCESSED: Cell<usize> = const { Cell::new(0) });
+
+    let processed = PROCESSED.get().saturating_add(bytes.max(CALL_BYTES));
+    PROCESSED.set(if processed < CLOCK_BYTES { processed } else { 0 });
+    if processed >= CLOCK_BYTES && !crate::sim::is_active() {
+        yield_if_due();
+    }
+}
+
+fn yield_if_due() {
+    const MIN_TURN: Duration = Duration::from_micros(100);
+    thread_local!(static TURN_END: Cell<Option<Instant>> = const { Cell::new(None) });
+
+    let before = Instant::now();
+    if TURN_END.get().is_none_or(|end| end <= before) {
+        os::yield_now();
+        // It gets as much time as it has given, so that a busy machine cannot starve it.
+        let after = Instant::now();
+        TURN_END.set(Some(after + MIN_TURN.max(after - before)));
+    }
 }
 
 /// The argument of [`set_parallelism`], or 0.

@@ -2,7 +2,6 @@
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::time::Instant;
 
 use ferric_runtime::{sim, time};
 
@@ -27,14 +26,15 @@ impl Clock for SystemClock {
         u64::try_from(time::unix().as_millis()).unwrap_or(u64::MAX)
     }
 
+    #[inline]
     fn steady_ms(&self) -> u64 {
-        static BEGAN: OnceLock<(Instant, u64)> = OnceLock::new();
+        static BEGAN: OnceLock<(time::Tick, u64)> = OnceLock::new();
         if sim::is_active() {
             // The simulated wall clock is never set, and `BEGAN` belongs to the real one.
             return self.now_ms();
         }
-        let (began, at_ms) = BEGAN.get_or_init(|| (time::now(), self.now_ms()));
-        at_ms.saturating_add(time::since(*began).as_millis() as u64)
+        let (began, at_ms) = BEGAN.get_or_init(|| (time::tick(), self.now_ms()));
+        at_ms.saturating_add(time::tick().nanos_since(*began) / 1_000_000)
     }
 }
 

@@ -6,7 +6,7 @@
 pub struct Tuning {
     /// The length with which a small store's segment file begins: a power of two, at least 16 KiB.
     pub initial_file_bytes: u64,
-    /// Zeros are written ahead of the log in steps of this length: a multiple of 4 KiB.
+    /// Zeros stay this far ahead of the log, in steps of at most this length: a multiple of 4 KiB.
     pub fill_bytes: u64,
     /// They are written only after so many frames.
     pub frames_before_fill: u32,

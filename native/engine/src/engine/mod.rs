@@ -495,6 +495,14 @@ impl Engine {
         self.maintainer.disk.budget().slack().try_into().unwrap_or(0)
     }
 
+    /// Reports each write of the log that takes a millisecond or more, unless durability is
+    /// [`Durability::Async`]. Only the first call has an effect.
+    pub fn on_slow_commit(&self, listener: crate::SlowCommitListener) {
+        if self.durability() == Durability::Quorum {
+            self.core.log.slow_commits.report_to(listener);
+        }
+    }
+
     /// The pace of background I/O.
     pub fn pacer(&self) -> crate::Pacer {
         crate::Pacer::new(&self.core.log)

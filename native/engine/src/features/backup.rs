@@ -32,7 +32,7 @@ use crate::format::record::segments_file::SegmentsFile;
 use crate::log::extent::{EXTENT_FILE, Extent, flag_as_backup};
 use crate::log::remote_file::RemoteFile;
 use crate::log::remote_view::{RemoteSegments, remains_of, whole_file};
-use crate::log::{Files, SegmentState};
+use crate::log::{DiskWork, Files, SegmentState};
 use crate::maintenance::recovery::validate;
 use crate::store::capture::Capture;
 use crate::store::core::Core;
@@ -418,7 +418,7 @@ impl Backup {
         let failed = |error: std::io::Error| format!("{}: {error}", copy.to.display());
         let to = self.files.open(&copy.to, OpenMode::Create).map_err(failed)?;
         // Someone waits for a backup, and it may be on another disk.
-        let to = self.core.log.paced(to, true);
+        let to = self.core.log.paced(to, DiskWork::Copy, true);
         self.names.push(copy.to.clone());
         let mut buffer = vec![0; COPY_BUFFER_BYTES.min(copy.bytes) as usize];
         let mut at = 0;

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 use ferric_io::platform::{Os, Platform};
+use ferric_runtime::thread;
 use memmap2::{MmapOptions, MmapRaw};
 
 use super::recycling::BufferPool;
@@ -22,9 +23,20 @@ pub(crate) struct Buffer {
 
 impl Drop for Buffer {
     fn drop(&mut self) {
-        if let Some((pool, map)) = self.pool.upgrade().zip(self.map.take()) {
-            pool.put(map);
+        match (self.map.take(), self.pool.upgrade()) {
+            (Some(map), Some(pool)) => pool.put(map),
+            (map, _) => map.into_iter().for_each(unmap),
         }
+    }
+}
+
+/// Frees a long mapping in steps, because unmapping its small pages at once takes milliseconds.
+pub(super) fn unmap(map: MmapRaw) {
+    const STEP_BYTES: usize = 2 << 20;
+    for start in (STEP_BYTES..map.len()).step_by(STEP_BYTES) {
+        // SAFETY: this function owns the mapping, and uses it no more.
+        drop(unsafe { Os::discard_pages(&map, start - STEP_BYTES..start) });
+        thread::give_way(STEP_BYTES);
     }
 }
 
@@ -56,6 +68,11 @@ impl Buffer {
 
     pub(crate) fn base(&self) -> *mut u8 {
         self.map().as_mut_ptr()
+    }
+
+    /// Chooses the size of the pages that `range` has yet to get.
+    pub(super) fn use_huge_pages(&self, range: Range<usize>, is_huge: bool) {
+        Os::use_huge_pages(self.map(), range, is_huge);
     }
 
     /// Allocates the pages of `range`, which other threads may be writing.

@@ -17,7 +17,7 @@ use super::pipeline::Delegation;
 use super::tail::SealedFrame;
 use super::wakeup::SyncDelay;
 use super::writer::{Mode, Run, Writer};
-use super::{Files, Log, Mark, Memory};
+use super::{DiskWork, Files, Log, Mark, Memory};
 use crate::base::clock::Clock;
 use crate::base::probe::broken;
 use crate::format::error::{Failure, WriteError};
@@ -341,9 +341,17 @@ impl Committer {
 
     /// The file of the frame's segment, with space for the frame.
     pub(super) fn file_of(&mut self, sealed: &SealedFrame) -> Result<Arc<dyn File>> {
-        let file = self.segment_file(sealed)?;
         let end = sealed.end - self.log.segments.start(sealed.segment);
+        if let Some((id, file)) = &self.current
+            && *id == sealed.segment
+            && !self.files.growth.is_due(end)
+        {
+            return Ok(Arc::clone(file));
+        }
+        let began = time::now();
+        let file = self.segment_file(sealed)?;
         self.files.grow_segment(&*file, sealed.segment, sealed.span, end)?;
+        self.log.slow_commits.note(began, time::since(began), Some(DiskWork::NewSegment));
         Ok(file)
     }
 

@@ -15,6 +15,8 @@ use ferric_runtime::{RateLimit, time};
 
 /// From this latency on, overlapping frames gain more than handing them to another thread costs.
 const SLOW_WRITE: Duration = Duration::from_micros(400);
+/// A disk that syncs faster than this is memory, on which nothing has to take turns.
+const MIN_DEVICE_WRITE: Duration = Duration::from_micros(15);
 /// A third frame removes most of the wait for the previous write. A fourth would use up the
 /// operations of a common volume.
 const MAX_DEPTH: usize = 3;
@@ -37,6 +39,8 @@ const MAX_BACKGROUND_RATE: u64 = 256 << 20;
 /// That rate grows by this much in each second for which it has delayed work. A volume allows short
 /// bursts, so faster growth would be far beyond its limit when the first commit queues.
 const BACKGROUND_RATE_GROWTH: u64 = 32 << 20;
+/// A fast disk has these three rates multiplied by this.
+const FAST_DISK_FACTOR: u64 = 8;
 /// With this, urgent work reads and writes at least twice as fast as the log grows.
 const URGENT_FACTOR: u64 = 4;
 /// On common volumes, operations of this average size meet both limits at once.
@@ -121,8 +125,8 @@ impl State {
 }
 
 impl Device {
-    /// Notes a durable write of frames that has just ended.
-    pub(super) fn note_write(&self, bytes: u64, began: Instant) {
+    /// Notes a durable write of frames that has just ended, and returns its duration.
+    pub(super) fn note_write(&self, bytes: u64, began: Instant) -> Duration {
         let now = time::now();
         let took = now.saturating_duration_since(began);
         let state = &mut *self.0.lock();
@@ -148,6 +152,7 @@ impl Device {
         state.current.writes += 1;
         state.current.log_bytes += bytes;
         state.current.waited += took;
+        took
     }
 
     /// Notes that a client waits for a read from the disk.
@@ -171,10 +176,17 @@ impl Device {
         (depth, state.average)
     }
 
-    /// Whether background work has to go in small steps, because commits share a slow disk with it.
-    pub(super) fn is_contended(&self) -> bool {
+    /// Whether background work has to go in small steps, because commits share the disk with it. If
+    /// no reply `awaits_commits`, they only have to keep up, which they do on a fast disk.
+    pub(super) fn is_contended(&self, awaits_commits: bool) -> bool {
         let state = self.0.lock();
-        state.is_slow() && is_active(state.written_at)
+        let is_delayed = state.is_slow() || awaits_commits && state.lowest >= MIN_DEVICE_WRITE;
+        is_delayed && is_active(state.written_at)
+    }
+
+    /// The bytes that the log has written in the last whole second.
+    pub(super) fn log_rate(&self) -> u64 {
+        self.0.lock().previous.log_bytes
     }
 
     /// Accounts for a background step of `bytes`, and returns how long it should wait first. The
@@ -189,14 +201,16 @@ impl Device {
         // Steps that cannot wait leave only a short debt to the others.
         let due = state.background.map_or(now, |it| it.due(rate).clamp(now, now + ACTIVE / 4));
         state.background = Some(RateLimit::new(due, bytes));
+        let factor = if state.is_slow() { 1 } else { FAST_DISK_FACTOR };
         let rate = if state.is_queueing(state.average) {
             rate / 8 * 7
         } else if due > now {
-            (rate + bytes * BACKGROUND_RATE_GROWTH / rate).min(MAX_BACKGROUND_RATE)
+            rate + bytes * factor * BACKGROUND_RATE_GROWTH / rate
         } else {
             rate
         };
-        let minimum = MIN_BACKGROUND_RATE.max(state.previous.log_bytes / 2);
+        let rate = rate.min(factor * MAX_BACKGROUND_RATE);
+        let minimum = (factor * MIN_BACKGROUND_RATE).max(state.previous.log_bytes / 2);
         state.background_rate = rate.max(if is_urgent { URGENT_FACTOR * minimum } else { minimum });
         due - now
     }
@@ -300,6 +314,17 @@ mod tests {
         };
         assert!(rate_after(1_000) > 100 << 20);
         assert_eq!(rate_after(3_000), MIN_BACKGROUND_RATE);
-        assert!(!device.is_contended(), "the commits have ended");
+        assert!(!device.is_contended(true), "the commits have ended");
+    }
+
+    #[test]
+    fn background_work_also_yields_on_a_fast_disk_if_replies_wait_for_it() {
+        let _simulation = Simulation::start(1);
+        let contention = |micros| {
+            let device = Device::default();
+            write(&device, 50, 4096, micros);
+            [true, false].map(|awaits_commits| device.is_contended(awaits_commits))
+        };
+        assert_eq!([5, 150, 1_000].map(contention), [[false, false], [true, false], [true, true]]);
     }
 }

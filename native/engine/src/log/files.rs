@@ -4,11 +4,9 @@ use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
 use ferric_io::{File, Io, OpenFiles, OpenMode, is_full};
 use ferric_runtime::sync::Mutex;
-use ferric_runtime::{thread, time};
 
 use crate::Lsn;
 use crate::base::probe::broken;
@@ -24,12 +22,6 @@ use crate::format::record::segments_file::SegmentsFile;
 use crate::format::version::{Format, write_manifest};
 use crate::log::growth::Growth;
 use crate::log::remote_file::RemoteStorage;
-
-/// On a file system mounted with `discard`, removing a file keeps the disk busy for a long time. A
-/// pause after such a removal leaves the disk to the log: a new segment or an election takes
-/// several syncs in a row, and each would otherwise wait for another removal.
-const SLOW_REMOVAL: Duration = Duration::from_millis(5);
-const AFTER_SLOW_REMOVAL: Duration = Duration::from_millis(40);
 
 /// Name of a segment's file.
 pub(crate) fn segment_path(dir: &Path, id: u64) -> PathBuf {
@@ -322,19 +314,7 @@ impl Files {
 
     /// Removes the files of segments that the store no longer consists of.
     pub(crate) fn remove_segments(&self, numbers: &[u64]) -> Result<()> {
-        self.remove_segments_urgently(numbers, false)
-    }
-
-    /// Like `remove_segments`. With `is_urgent`, writers wait for the space, so there are no pauses
-    /// for the log.
-    pub(crate) fn remove_segments_urgently(&self, numbers: &[u64], is_urgent: bool) -> Result<()> {
-        for &number in numbers {
-            let began = time::now();
-            self.remove_if_there(&self.path_of(number))?;
-            if !is_urgent && time::since(began) > SLOW_REMOVAL {
-                thread::sleep(AFTER_SLOW_REMOVAL);
-            }
-        }
+        numbers.iter().try_for_each(|&number| self.remove_if_there(&self.path_of(number)))?;
         self.sync_dir(&self.dir)
     }
 

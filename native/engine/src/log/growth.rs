@@ -30,6 +30,11 @@ impl Growth {
         self.missing_bytes.load(Ordering::Relaxed)
     }
 
+    /// Whether the file has to be extended for frames up to the offset `end`.
+    pub(super) fn is_due(&self, end: u64) -> bool {
+        self.missing_bytes() > 0 && end > self.due_at.load(Ordering::Relaxed)
+    }
+
     /// Makes the next segment's file begin short, whatever the log was like before.
     pub(crate) fn set_dormant(&self, is_dormant: bool) {
         self.is_dormant.store(is_dormant, Ordering::Relaxed);
@@ -66,7 +71,7 @@ impl Files {
     /// Without space for it, each frame takes its own space when it is written.
     pub(super) fn grow_segment(&self, file: &dyn File, id: u64, span: u32, end: u64) -> Result<()> {
         let growth = &self.growth;
-        if growth.missing_bytes() == 0 || end <= growth.due_at.load(Ordering::Relaxed) {
+        if !growth.is_due(end) {
             return Ok(());
         }
         let segment_bytes = u64::from(span) << self.shift;

@@ -41,6 +41,7 @@ mod rolling;
 mod runway;
 mod segments;
 pub(crate) mod settings;
+mod slow_commits;
 mod space;
 mod syncs;
 mod tail;
@@ -85,6 +86,8 @@ use reservation::Reservation;
 use runway::Runway;
 pub(crate) use segments::{FileLocation, Memory, SegmentState, Segments, heat};
 use settings::{Durability, LogSettings};
+use slow_commits::SlowCommits;
+pub use slow_commits::{DiskWork, SlowCommitListener};
 use space::StallDetector;
 pub(crate) use tail::Tail;
 pub use waiters::Waiter;
@@ -135,7 +138,10 @@ pub(crate) struct Log {
     pub admission: Admission,
     pub runway: Runway,
     pub device: Device,
+    pub slow_commits: SlowCommits,
     pub buffers: Arc<BufferPool>,
+    /// The log grows faster than its pages can be [allocated ahead](prefault).
+    outruns_prefault: AtomicBool,
     pub format: FormatGate,
     /// Another thread has left the committer frames that it could not write.
     has_unwritten_frames: AtomicBool,
@@ -240,7 +246,9 @@ impl Log {
             admission: Admission::new(settings.maintenance, settings.space_timeout),
             runway: Runway::new(),
             device: Device::default(),
+            slow_commits: SlowCommits::default(),
             buffers: Arc::default(),
+            outruns_prefault: AtomicBool::new(false),
             format: FormatGate::default(),
             has_unwritten_frames: AtomicBool::new(false),
             standstill: StallDetector::default(),

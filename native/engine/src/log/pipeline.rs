@@ -20,6 +20,9 @@ use crate::format::record::frame;
 /// always is, because a thread that waits for its own sync cannot see that other clients wait too.
 const DELEGATED_SYNCS: u32 = 16;
 
+/// Beside the transfer of a longer frame, one more wake-up does not matter.
+const MAX_INLINE_FRAME_BYTES: u64 = 128 << 10;
+
 /// Chooses between a sync by the client's thread, which saves two wake-ups, and one that others can
 /// overlap.
 #[derive(Default)]
@@ -60,7 +63,7 @@ impl Committer {
 
     /// After an error, the frames that are not durable still wait, and none is in flight.
     pub(super) fn write_waiting(&mut self, submission: Submission) -> Result<()> {
-        let blocking = if self.waiting.len() == 1 { submission } else { Submission::Queued };
+        let blocking = self.blocking_submission(submission);
         // How many of the waiting frames are in flight.
         let mut started = 0;
         while let Some(oldest) = self.waiting.front().copied() {
@@ -91,6 +94,17 @@ impl Committer {
             }
         }
         Ok(())
+    }
+
+    /// How the waiting frames are written if they do not overlap. A ring's write is completed by a
+    /// kernel worker, which has to be woken and may wait for a processor.
+    fn blocking_submission(&self, submission: Submission) -> Submission {
+        let (1, Some(frame)) = (self.waiting.len(), self.waiting.front()) else {
+            return Submission::Queued;
+        };
+        let is_urgent = self.log.durability == Durability::Quorum
+            && frame.end - frame.start <= MAX_INLINE_FRAME_BYTES;
+        if is_urgent { Submission::Inline } else { submission }
     }
 
     fn start_waiting(&mut self, sealed: &SealedFrame, mode: Mode) -> Result<()> {

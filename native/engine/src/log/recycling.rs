@@ -8,14 +8,14 @@ use ferric_runtime::sync::Mutex;
 use ferric_runtime::time;
 use memmap2::MmapRaw;
 
-use super::Buffer;
+use super::buffer::{Buffer, unmap};
 
-/// Maximum number of idle buffers.
-const MAX_IDLE: u64 = 3;
+/// Maximum number of idle buffers. Compaction frees about this many at once.
+const MAX_IDLE: u64 = 5;
 /// Idle buffers take at most the memory budget divided by this.
 const BUDGET_PART: u64 = 16;
 /// Idle buffers are freed when no segment has asked for one for this long.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Buffers of one segment's size.
 #[derive(Default)]
@@ -47,8 +47,10 @@ impl BufferPool {
     pub(super) fn put(&self, map: MmapRaw) {
         let mut state = self.0.lock();
         if state.idle.len() < state.limit {
-            state.idle.push(map);
+            return state.idle.push(map);
         }
+        drop(state);
+        unmap(map);
     }
 
     /// Frees the buffers that are not needed or exceed the budget. Returns the bytes that remain.
@@ -60,7 +62,7 @@ impl BufferPool {
         let kept = state.idle.len().min(state.limit);
         let surplus = state.idle.split_off(kept);
         drop(state);
-        drop(surplus);
+        surplus.into_iter().for_each(unmap);
         kept as u64 * segment_size
     }
 }
@@ -75,7 +77,7 @@ mod tests {
     fn buffers_are_reused_within_the_budget_while_they_are_needed() {
         let (pool, now) = (Arc::new(BufferPool::default()), time::now());
         let take = || pool.take(SIZE as usize).expect("memory");
-        let buffers: Vec<Buffer> = (0..5).map(|_| take()).collect();
+        let buffers: Vec<Buffer> = (0..=MAX_IDLE).map(|_| take()).collect();
         assert_eq!(pool.trim(u64::MAX, SIZE, now), 0);
         drop(buffers);
         assert_eq!(pool.trim(u64::MAX, SIZE, now), MAX_IDLE * SIZE);

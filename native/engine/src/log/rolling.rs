@@ -41,6 +41,12 @@ impl Log {
         let is_filled_quickly = span == 1 && len >= self.segments.size() / LARGE_WRITES;
         let buffer = if is_filled_quickly { self.buffers.take(bytes) } else { Buffer::new(bytes) };
         let buffer = buffer.map_err(|_| WriteError::Busy)?;
+        // See `prefault`. A write that fills a huge page by itself waits less for that one.
+        if !self.outruns_prefault.load(Ordering::Relaxed) && len < self.segments.granule() {
+            buffer.use_huge_pages(0..bytes, false);
+        } else if is_filled_quickly {
+            buffer.use_huge_pages(0..bytes, true);
+        }
         let span = u32::try_from(span).map_err(|_| WriteError::TooLarge)?;
         self.segments.add(id, span, Some(Memory::Buffer(buffer)), None);
         if unused {

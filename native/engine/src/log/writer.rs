@@ -14,7 +14,7 @@ use ferric_runtime::time;
 use memmap2::MmapMut;
 
 use super::zeros::Zeros;
-use super::{Files, Log, Memory};
+use super::{DiskWork, Files, Log, Memory};
 use crate::base::probe::{broken, mark};
 use crate::format::record::frame::Frame;
 
@@ -44,6 +44,8 @@ pub(super) struct Run {
 struct Flight {
     run: Run,
     began: Instant,
+    /// The zeros that were in flight when it began.
+    beside: Option<DiskWork>,
     outcome: Option<Result<()>>,
 }
 
@@ -74,11 +76,12 @@ impl AsRef<[u8]> for ZeroBytes {
 
 impl Log {
     /// Notes that a run has just become durable.
-    fn note_write(&self, run: &Run, began: Instant) {
+    fn note_write(&self, Flight { run, began, beside, .. }: &Flight) {
         let bytes = run.last.end() - run.start;
-        self.device.note_write(bytes, began);
+        let took = self.device.note_write(bytes, *began);
+        self.slow_commits.note(*began, took, *beside);
         if self.defers_syncs() {
-            self.async_share.note_write(bytes, time::since(began));
+            self.async_share.note_write(bytes, took);
         }
     }
 }
@@ -140,29 +143,33 @@ impl Writer {
     /// Starts to write a run, in a segment that ends at the address `limit`. [`Writer::finish`]
     /// has the outcome.
     pub(super) fn start(&mut self, run: Run, limit: u64, mode: Mode) {
-        let prepared = self.prepare(&run, limit);
-        let began = time::now();
+        let prepared = self.prepare(&run);
+        let (began, beside) = (time::now(), self.zeros_from.map(|_| DiskWork::Zeros));
         let outcome =
             prepared.map_or_else(|error| Some(Err(error)), |it| self.write(&run, it, mode));
-        if matches!(outcome, Some(Ok(()))) {
-            self.log.note_write(&run, began);
+        let flight = Flight { run, began, beside, outcome };
+        if matches!(flight.outcome, Some(Ok(()))) {
+            self.log.note_write(&flight);
         }
-        self.flights.push_back(Flight { run, began, outcome });
+        // After the frame, so that they use the disk while the replies are on their way.
+        if self.zeros_from.is_none() && !matches!(flight.outcome, Some(Err(_))) {
+            self.write_zeros(&flight.run, limit);
+        }
+        self.flights.push_back(flight);
     }
 
-    fn prepare(&mut self, run: &Run, limit: u64) -> Result<RunBytes> {
+    fn prepare(&mut self, run: &Run) -> Result<RunBytes> {
         let memory = self.log.segments.memory(run.segment);
         let memory = memory.filter(|memory| matches!(**memory, Memory::Buffer(_)));
         let memory = memory.ok_or_else(|| Error::other("the segment has no buffer"))?;
+        while self.zeros_from.is_some() && self.reap(Some(Duration::ZERO)) {}
         // Zeros that landed after the frame would erase it.
-        while let Some(from) = self.zeros_from {
-            let must_wait = from < run.last.end() && !broken!("a frame overtakes its zeros");
-            if !self.reap((!must_wait).then_some(Duration::ZERO)) {
-                break;
-            }
-        }
-        if self.zeros_from.is_none() {
-            self.write_zeros(run, limit);
+        if self.zeros_from.is_some_and(|from| from < run.last.end())
+            && !broken!("a frame overtakes its zeros")
+        {
+            let began = time::now();
+            while self.zeros_from.is_some() && self.reap(None) {}
+            self.log.slow_commits.note(began, time::since(began), Some(DiskWork::Zeros));
         }
         self.check_overlap(run)?;
         let base = self.log.segments.start(run.segment);
@@ -229,7 +236,9 @@ impl Writer {
                 bytes,
             });
         } else {
+            let began = time::now();
             let outcome = run.file.write_durable((*bytes).as_ref(), offset);
+            self.log.slow_commits.note(began, time::since(began), Some(DiskWork::Zeros));
             self.end_zeros(outcome);
         }
     }
@@ -258,7 +267,7 @@ impl Writer {
         self.log.check_invariant(flight.is_some(), || format!("no write at {tag:#x} is in flight"));
         if let Some(flight) = flight {
             if outcome.is_ok() {
-                self.log.note_write(&flight.run, flight.began);
+                self.log.note_write(flight);
             }
             flight.outcome = Some(outcome);
         }

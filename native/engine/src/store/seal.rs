@@ -2,14 +2,15 @@
 
 use crossbeam_epoch as epoch;
 use ferric_io::{File, Mapping, is_full, write_in_chunks};
+use ferric_runtime::thread;
 
 use crate::format::record::frame::BLOCK;
 use crate::format::record::hint::{Frames, Hint, HintWriter, each_record};
 use crate::format::record::segment_header::SegmentHeader;
 use crate::format::record::summary::Summary;
 use crate::format::segment_reader::visit_intact;
-use crate::log::Segments;
 use crate::log::counters::Counters;
+use crate::log::{DiskWork, Segments};
 use crate::store::core::Core;
 
 /// Records the summary of a sealed segment whose frames are all durable, and appends its hint to
@@ -54,7 +55,7 @@ pub(crate) fn seal(
         segments.set_summary(number, summary);
         return Ok(false);
     }
-    let file = core.log.paced(place.file, false);
+    let file = core.log.paced(place.file, DiskWork::Sealing, false);
     write_in_chunks(&*file, &block, place.end).map_err(|error| {
         if is_full(&error) {
             // Compaction frees space, and needs the summary for that.
@@ -109,6 +110,7 @@ fn list_records(
     let frames = with_bytes(segments, number, file, end, |bytes| {
         each_record(bytes, log_id, start, |address, record| {
             writer.add(address - start, &record.header, record.key, record.value);
+            thread::give_way(record.value.len());
         })
     })?;
     Ok((writer, frames))

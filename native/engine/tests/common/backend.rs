@@ -3,6 +3,7 @@
 use std::io::Result;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::io::{Backend, BatchReader, File, Io, LockGuard, OpenMode, open_backend};
@@ -70,6 +71,15 @@ impl Io for Rooted {
 
     fn remove(&self, path: &Path) -> Result<()> {
         self.io.remove(&self.real(path))
+    }
+
+    fn remove_in_steps(
+        &self,
+        path: &Path,
+        deadline: Instant,
+        next_step: &mut dyn FnMut(u64) -> u64,
+    ) -> Result<()> {
+        self.io.remove_in_steps(&self.real(path), deadline, next_step)
     }
 
     fn remove_dir(&self, dir: &Path) -> Result<()> {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use ferric_engine::DiskWork;
 use ferric_engine::io::sim::{Fault, Queue, SimIo};
 use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::replica::{FrameInfo, Replication};
@@ -248,9 +249,13 @@ fn slow_zeros_and_changes_of_segment_lose_no_overlapping_frame() {
     let _simulation = simulated();
     let is_intact = |queue| {
         let io = slow_disk_with(queue);
-        let count = AtomicU64::new(0);
-        let next = move || count.fetch_add(1, Ordering::Relaxed);
-        io.set_latency(Arc::new(move |_| LATENCY * if next() % 13 == 0 { 20 } else { 1 }));
+        // Some writes are slow, among them the zeros that jump ahead of the frames.
+        let (count, last) = (AtomicU64::new(0), AtomicU64::new(0));
+        io.set_latency(Arc::new(move |offset| {
+            let jumps_ahead = offset > last.swap(offset, Ordering::Relaxed) + BLOCK;
+            let period = if jumps_ahead { 3 } else { 13 };
+            LATENCY * if count.fetch_add(1, Ordering::Relaxed) % period == 0 { 20 } else { 1 }
+        }));
         let mut options = Options { writes_zeros: true, ..options(&io) };
         options.tuning.fill_bytes = 2 * BLOCK;
         let engine = Engine::open(options.clone()).expect("open");
@@ -283,6 +288,27 @@ fn background_work_goes_in_small_steps_only_beside_commits() {
     assert!(found == bytes);
     thread::sleep(Duration::from_secs(1));
     assert_eq!(engine.pacer().next_step(bytes.len()), bytes.len());
+}
+
+#[test]
+fn a_slow_commit_is_reported_with_the_background_work_beside_it() {
+    let _simulation = simulated();
+    let io = slow_disk();
+    let engine = open(&io);
+    warm_up(&engine);
+    let (sender, reports) = std::sync::mpsc::channel();
+    engine.on_slow_commit(Box::new(move |took, work| _ = sender.send((took >= LATENCY, work))));
+    let file = engine.pacer().file(io.open("/store/file".as_ref(), OpenMode::Create).expect("new"));
+    for work in [Some(DiskWork::Copy), None] {
+        let position = put(&engine, b"key", b"value").expect("put");
+        thread::sleep(LATENCY / 2);
+        if work.is_some() {
+            file.sync_data().expect("synced");
+        }
+        assert!(wait(&engine, position));
+        assert_eq!(reports.try_iter().collect::<Vec<_>>(), [(true, work)]);
+        thread::sleep(LATENCY);
+    }
 }
 
 #[test]

@@ -101,9 +101,9 @@ fn zeros_are_written_ahead_of_small_frames_but_never_over_one() {
         |key: u16| assert!(wait(&engine, put(&engine, &key.to_be_bytes(), b"x").expect("put")));
     write(0);
     let path = &segments(&io)[0];
-    io.corrupt(path, MIB, 0xff).expect("a mark");
+    io.corrupt(path, MIB / 2, 0xff).expect("a mark");
     (1..100).for_each(write);
-    assert_eq!(bytes(&io, path)[MIB as usize], 0);
+    assert_eq!(bytes(&io, path)[MIB as usize / 2], 0);
     (100..600).for_each(write);
     let reopened = open(&io.crash_images(1, 1)[0]);
     (0..600u16).for_each(|key| assert_eq!(get(&reopened, &key.to_be_bytes()), Some(b"x".to_vec())));

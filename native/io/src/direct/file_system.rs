@@ -15,6 +15,10 @@ const TRUSTED: [u32; 2] = [0xef53, 0x5846_5342];
 
 /// Whether a completed write with `RWF_DSYNC` to `file` is durable.
 pub(super) fn honours_dsync(file: &File) -> bool {
+    is_local_ext4_or_xfs(file)
+}
+
+pub(crate) fn is_local_ext4_or_xfs(file: &File) -> bool {
     type_of(file).is_some_and(|kind| file.metadata().is_ok_and(|it| is_trusted(kind, it.dev())))
 }
 

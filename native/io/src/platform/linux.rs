@@ -11,7 +11,7 @@ use std::sync::Arc;
 use memmap2::{Advice, MmapMut, MmapRaw, RemapOptions, UncheckedAdvice};
 
 use super::{Platform, is_unsupported};
-use crate::direct::DirectIo;
+use crate::direct::{DirectIo, file_system};
 use crate::{Io, Submission, Volume};
 
 /// Values of `f_type` in statfs(2).
@@ -22,6 +22,9 @@ const ZFS: u32 = 0x2fc1_2fc1;
 
 /// The flag of preadv2(2) that forbids waiting for the disk.
 const RWF_NOWAIT: libc::c_long = 8;
+
+/// The command of fcntl(2) that chooses a descriptor's signal.
+const F_SETSIG: libc::c_int = 10;
 
 /// Linux, with all of its extensions.
 pub struct Linux;
@@ -113,6 +116,28 @@ impl Platform for Linux {
         let _ = map.advise_range(Advice::PopulateWrite, range.start, range.len());
     }
 
+    fn use_huge_pages(map: &MmapRaw, range: Range<usize>, is_huge: bool) {
+        let advice = if is_huge { Advice::HugePage } else { Advice::NoHugePage };
+        // A kernel without huge pages refuses both.
+        let _ = map.advise_range(advice, range.start, range.len());
+    }
+
+    fn has_other_users(file: &File) -> Option<bool> {
+        let control = |command, value: libc::c_int| {
+            // SAFETY: the descriptor is open while `file` is borrowed, and no argument is a pointer.
+            unsafe { libc::fcntl(file.as_raw_fd(), command, value) == 0 }
+        };
+        // Only a file's sole user gets a write lease, but overlayfs overlooks mappings. Opening the
+        // file meanwhile sends a signal, and the usual one would end the process.
+        if !file_system::is_local_ext4_or_xfs(file) || !control(F_SETSIG, libc::SIGURG) {
+            return None;
+        }
+        match control(libc::F_SETLEASE, libc::F_WRLCK) {
+            true => control(libc::F_SETLEASE, libc::F_UNLCK).then_some(false),
+            false => (Error::last_os_error().kind() == ErrorKind::WouldBlock).then_some(true),
+        }
+    }
+
     fn avoid_huge_pages(map: &MmapMut) {
         // A kernel without huge pages refuses the advice.
         let _ = map.advise(Advice::NoHugePage);
@@ -168,6 +193,40 @@ fn ignore_missing_dir_sync(outcome: Result<()>) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_is_shortened_only_if_nobody_else_can_read_it() {
+        let dir = crate::TempDir::new();
+        let (path, link) = (dir.path().join("file"), dir.path().join("link"));
+        let remove = |meanwhile: &mut dyn FnMut()| {
+            std::fs::write(&path, [7; 10_000]).unwrap();
+            meanwhile();
+            let mut remainders = Vec::new();
+            let mut next_step = |left| {
+                remainders.push(left);
+                4_096
+            };
+            crate::PosixIo
+                .remove_in_steps(&path, std::time::Instant::now(), &mut next_step)
+                .unwrap();
+            assert!(!path.exists());
+            remainders
+        };
+        let can_tell = file_system::is_local_ext4_or_xfs(&File::open(dir.path()).unwrap());
+        assert_eq!(remove(&mut || {}), if can_tell { &[10_000, 5_904, 1_808][..] } else { &[] });
+
+        assert!(remove(&mut || std::fs::hard_link(&path, &link).unwrap()).is_empty());
+        assert_eq!(std::fs::read(&link).unwrap(), [7; 10_000]);
+
+        let mut reader = None;
+        assert!(remove(&mut || reader = File::open(&path).ok()).is_empty());
+        assert_eq!(reader.unwrap().metadata().unwrap().len(), 10_000);
+
+        let mut mapping = None;
+        let map = || crate::PosixIo.open(&path, crate::OpenMode::Read)?.map(10_000);
+        assert!(remove(&mut || mapping = map().ok()).is_empty());
+        assert_eq!(mapping.unwrap()[9_999], 7);
+    }
 
     #[test]
     fn an_unsupported_directory_sync_is_not_a_failure() {

@@ -67,6 +67,9 @@ pub trait Platform {
     /// Allocates the pages of a range for writing, without changing its bytes, if the system can.
     fn prefault(map: &MmapRaw, range: Range<usize>);
 
+    /// Chooses between huge and small pages for the parts of a range that have none yet.
+    fn use_huge_pages(map: &MmapRaw, range: Range<usize>, is_huge: bool);
+
     /// Asks for small pages, so that writing one byte takes little memory.
     fn avoid_huge_pages(map: &MmapMut);
 
@@ -81,6 +84,9 @@ pub trait Platform {
 
     /// Returns the allocator's free memory to the system, if the C library can.
     fn trim_memory();
+
+    /// Whether any process has another descriptor or a mapping of the file, if the system can tell.
+    fn has_other_users(file: &File) -> Option<bool>;
 }
 
 /// Returns free memory to the system where the C library can. It may take milliseconds per GiB.

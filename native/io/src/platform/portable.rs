@@ -98,6 +98,8 @@ impl Platform for Portable {
 
     fn prefault(_map: &MmapRaw, _range: Range<usize>) {}
 
+    fn use_huge_pages(_map: &MmapRaw, _range: Range<usize>, _is_huge: bool) {}
+
     fn avoid_huge_pages(_map: &MmapMut) {}
 
     fn grow_mapping(_map: &mut MmapMut, _len: usize) -> bool {
@@ -110,6 +112,10 @@ impl Platform for Portable {
     }
 
     fn trim_memory() {}
+
+    fn has_other_users(_file: &File) -> Option<bool> {
+        None
+    }
 }
 
 /// On macOS, fsync(2) leaves the data in the drive's cache, where a power cut loses it.

@@ -12,10 +12,10 @@ use ferric_test_support::{Deadline, eventually};
 use proptest::prelude::*;
 
 use super::*;
-use crate::keyspace::working_set::Pin;
 use crate::format::address::CACHE;
 use crate::format::record::in_memory::RecordRef;
 use crate::format::record::{self, Header, Kind};
+use crate::keyspace::working_set::Pin;
 
 const SPACE: u32 = 3;
 

@@ -15,12 +15,13 @@ use std::sync::Arc;
 
 use crossbeam_epoch as epoch;
 use ferric_io::OpenMode;
+use ferric_runtime::thread;
 
 use crate::base::probe::broken;
 use crate::format::address::{Region, position, region};
 use crate::format::record::segments_file::{ListedSegment, SegmentsFile};
 use crate::keyspace::index::{Slot, TableCopy};
-use crate::log::{Files, SegmentState};
+use crate::log::{DiskWork, Files, SegmentState};
 use crate::store::core::Core;
 pub(crate) use format::{Block, FIRST_VERSION, Footer, SectionReader, read_footer};
 use format::{FooterMeta, Writer};
@@ -145,7 +146,7 @@ impl Checkpointer {
         let spaces = core.keyspace.spaces().logged.lock().clone();
         drop(shard);
         let file = self.files.create_checkpoint().map_err(failed)?;
-        let mut writer = Writer::new(core.log.paced(file, false));
+        let mut writer = Writer::new(core.log.paced(file, DiskWork::Checkpoint, false));
         let removed_ranges = self.ranges(removed);
         for shard in 0..core.keyspace.shards().len() {
             self.copy_shard(shard, &removed_ranges, &mut writer)?;
@@ -200,6 +201,7 @@ impl Checkpointer {
                     return Err(STILL_IN_USE.into());
                 }
                 from = copy.next;
+                thread::give_way(size_of_val(&*copy.slots));
                 let block = Block { space: id, shard: shard as u32, table: copy };
                 writer.add(&block).map_err(|error| format!("writing a checkpoint: {error}"))?;
             }
@@ -318,16 +320,18 @@ impl Checkpointer {
             // It may still have readers, such as a backup.
             match file.filter(|file| Arc::strong_count(file) > 1).map_or(Ok(()), |file| file.pin())
             {
-                Ok(()) => unused.push(number),
+                Ok(()) => unused.push(self.files.path_of(number)),
                 Err(error) => outcome = Err(error),
             }
         }
+        let (log, io) = (&self.core.log, &*self.files.io);
         if !unused.is_empty() {
-            self.files.remove_segments_urgently(&unused, self.core.log.admission.is_tight())?;
+            log.remove_paced(io, &unused)?;
+            self.files.sync_dir(&self.files.dir)?;
         }
         let checkpoints = self.files.listing()?.checkpoints.into_iter();
-        let mut old = checkpoints.filter(|&id| id != self.newest && id != self.older);
-        old.try_for_each(|id| self.files.remove_if_there(&self.files.checkpoint_path(id)))?;
+        let old = checkpoints.filter(|&id| id != self.newest && id != self.older);
+        log.remove_paced(io, &old.map(|id| self.files.checkpoint_path(id)).collect::<Vec<_>>())?;
         if self.older == 0 && self.core.log.admission.is_tight() {
             // A journaling file system reuses the space once the removal is durable.
             self.files.sync_dir(&self.files.dir)?;

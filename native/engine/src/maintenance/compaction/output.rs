@@ -12,7 +12,7 @@ use crate::format::record::hint::{Frames, HintWriter};
 use crate::format::record::segment_header::MAX_COVERED;
 use crate::format::record::summary::Summary;
 use crate::format::record::{HEADER, Header, align_up, checksum};
-use crate::log::{Files, Log};
+use crate::log::{DiskWork, Files, Log};
 
 /// Maximum bytes of a frame, unless it holds a single record.
 const MAX_FRAME_BYTES: usize = 1 << 20;
@@ -136,7 +136,7 @@ impl Output {
 
     /// Makes its writes yield to the log's.
     pub(super) fn paced(self, log: &Arc<Log>, is_urgent: bool) -> Output {
-        Output { file: log.paced(self.file, is_urgent), ..self }
+        Output { file: log.paced(self.file, DiskWork::Compaction, is_urgent), ..self }
     }
 
     /// Writes the open frame and begins the next one; returns the bytes written.

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use ferric_io::File;
+use ferric_runtime::thread;
 
 use super::scanned_record::Found;
 use crate::format::record::frame::{self, BLOCK, Body, Frame};
@@ -179,6 +180,7 @@ impl Reader {
         let at = (address - self.from) as usize;
         found.push(Found::new(address, header, at + HEADER));
         self.at += len;
+        thread::give_way(len as usize);
         if let Some(walk) = &mut self.walk {
             walk.body.add(checksum);
             walk.left -= 1;

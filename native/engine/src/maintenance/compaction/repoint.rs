@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use crossbeam_epoch::{self as epoch, Guard};
 
+use ferric_runtime::thread;
+
 use crate::format::address::{Region, region};
 use crate::format::record::delta::Member;
 use crate::keyspace::chains::ColdValue;
@@ -28,6 +30,9 @@ pub(super) struct Move {
     pub shard: u16,
 }
 
+/// Repointing an entry takes about as long as copying this many bytes.
+const MOVE_WORK_BYTES: usize = 512;
+
 /// Points the entries of moved records to their copies, unless they have changed meanwhile. Adds to
 /// `base_rewrites` the values that have new deltas, which refer to the record's old address.
 pub(super) fn repoint_all(
@@ -48,6 +53,8 @@ pub(super) fn repoint_all(
             }
             let repoint_one = |moved: &Move| repoint(core, &mut shard, moved, &guard);
             base_rewrites.extend(batch.iter().filter_map(repoint_one));
+            drop((shard, guard));
+            thread::give_way(batch.len() * MOVE_WORK_BYTES);
         }
     }
 }

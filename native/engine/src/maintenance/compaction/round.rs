@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ferric_io::File;
 use ferric_runtime::sync::Mutex;
+use ferric_runtime::thread;
 
 use super::base_rewrite::{RETRY_PAUSE, rewrite_bases, rewrite_shared};
 use super::control::Throttle;
@@ -233,6 +234,7 @@ impl<'m> Round<'m> {
     /// Counts bytes that have been read, and applies the rate limit.
     fn account(&mut self, read: u64) -> Result<(), Failure> {
         Counters::add(&self.core.log.counters.compaction_read, read);
+        thread::give_way(read as usize);
         Ok(self.throttle.spend(read)?)
     }
 
@@ -243,6 +245,7 @@ impl<'m> Round<'m> {
         key: &[u8],
         value: &[u8],
     ) -> Result<(), Failure> {
+        thread::give_way(value.len());
         match (record.header.kind, record.decision) {
             (_, Decision::Stay) => {
                 let (offset, what) = (record.address - input.start, "a value's base is corrupt");

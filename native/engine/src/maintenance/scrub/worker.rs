@@ -15,7 +15,7 @@ use crate::format::error::Corruption;
 use crate::format::names::MANIFEST_FILE;
 use crate::log::remote_file::RemoteFile;
 use crate::log::remote_view::whole_file;
-use crate::log::{Files, SegmentState};
+use crate::log::{DiskWork, Files, SegmentState};
 use crate::maintenance::maintain::Maintainer;
 use crate::store::core::Core;
 use crate::store::options::Options;
@@ -340,7 +340,11 @@ impl Worker {
 
     fn open(&self, path: PathBuf, pace: Pace) -> Result<Arc<FileVerifier>, VerifyError> {
         let opened = self.files.open(&path, OpenMode::Read);
-        FileVerifier::new(path, opened.map(|file| self.core.log.paced(file, false)), pace)
+        FileVerifier::new(
+            path,
+            opened.map(|file| self.core.log.paced(file, DiskWork::Scrub, false)),
+            pace,
+        )
     }
 
     /// Limits reads to `rate`. They fail when the store closes, or when compaction has removed the

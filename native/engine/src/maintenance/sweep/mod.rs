@@ -151,12 +151,7 @@ impl Sweeper {
             let mut rounds = self.rounds.lock();
             let (log, budget) = (&self.core.log, self.core.residency.memory().max());
             // Only then does the budget count all of the open segment.
-            if open_segment_window(budget, log.segments.size()).is_none() {
-                match log.follows() && self.core.stage_threads > 1 {
-                    true => prefaulter.follower_round(log),
-                    false => prefaulter.round(log),
-                }
-            }
+            prefaulter.round(log, open_segment_window(budget, log.segments.size()).is_none());
             self.core.enforce_budget(&mut uses, trimmer.peak(), &|| *self.stopping.lock());
             self.free_retired();
             expiry.round(&self.core);

@@ -358,6 +358,12 @@ impl<'e> Access<'e> {
         is_stuck
     }
 
+    /// Whether anything has been written through this access.
+    #[inline]
+    pub fn has_written(&self) -> bool {
+        self.wrote || self.wrote_async
+    }
+
     /// The state to pass to [`Access::make_async`].
     pub fn earlier_commands(&self) -> EarlierCommands {
         EarlierCommands { depends: self.depends, wrote: self.wrote }

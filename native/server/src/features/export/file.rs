@@ -4,6 +4,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
+use ferric_engine::Pacer;
 use ferric_engine::io::private;
 
 /// A file that is written as `NAME.partial`, which is removed unless [`OutputFile::commit`] is
@@ -55,6 +56,15 @@ impl OutputFile {
         Ok(Box::new(self.file.try_clone()?))
     }
 
+    /// [`OutputFile::writer`] for a running server, to whose commits the writes yield.
+    pub(super) fn paced_writer(&self, pacer: Pacer) -> io::Result<Box<dyn Write + Send>> {
+        if self.paths.is_none() {
+            // A pipe or a device cannot be synced.
+            return self.writer();
+        }
+        Ok(Box::new(PacedFile { file: self.file.try_clone()?, pacer }))
+    }
+
     /// The partial file, which can also be read.
     pub(super) fn partial(&self) -> &File {
         &self.file
@@ -71,6 +81,22 @@ impl OutputFile {
         let dir = path.parent().map(File::open);
         self.paths = None;
         dir.map_or(Ok(()), |dir| dir?.sync_all())
+    }
+}
+
+struct PacedFile {
+    file: File,
+    pacer: Pacer,
+}
+
+impl Write for PacedFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let file = &self.file;
+        self.pacer.write_step(bytes, |step| Write::write(&mut &*file, step), || file.sync_data())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

@@ -6,6 +6,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ferric_engine::Pacer;
 use ferric_engine::io::private;
 use ferric_runtime::sync::Mutex;
 
@@ -27,6 +28,7 @@ pub(crate) struct SaveFile {
     data_dir: PathBuf,
     record: acl::File,
     lock: Arc<Mutex<Option<File>>>,
+    pacer: Pacer,
     /// The engine's disk reserve.
     pub(super) reserve_bytes: u64,
 }
@@ -36,7 +38,8 @@ impl SaveFile {
         let data_dir = PathBuf::from(&server.config().options().data_dir);
         let record = acl::File::new(Arc::clone(server.node.settings.io()), data_dir.join(RECORD));
         let lock = Arc::clone(&server.node.saving.lock);
-        SaveFile { path: path.to_owned(), data_dir, record, lock, reserve_bytes: 0 }
+        let pacer = server.engine().pacer().urgent();
+        SaveFile { path: path.to_owned(), data_dir, record, lock, pacer, reserve_bytes: 0 }
     }
 
     /// Writes the file, for which `encode` produces `length` bytes.
@@ -47,7 +50,7 @@ impl SaveFile {
     ) -> Result<Summary, Error> {
         let output = self.create().map_err(Error::failed)?;
         self.check_space(&output, length).map_err(Error::failed)?;
-        let summary = encode(output.writer().map_err(Error::failed)?)?;
+        let summary = encode(output.paced_writer(self.pacer.clone()).map_err(Error::failed)?)?;
         self.commit(output).map_err(Error::failed)?;
         Ok(summary)
     }

@@ -8,6 +8,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use ferric_engine::Engine;
+use ferric_engine::Pacer;
 use ferric_engine::account::{Charge, Purpose};
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::sync::Mutex;
@@ -96,7 +97,7 @@ impl Task {
         if needs_barrier {
             catch_up(&engine)?;
         }
-        let account = Arc::clone(engine.account());
+        let (account, pacer) = (Arc::clone(engine.account()), engine.pacer().urgent());
         let reading_bytes = reading_bytes(engine.max_memory());
         let mut memory = Charge::new(Purpose::Exports);
         let needed = reading_bytes + engine.stats().index_bytes;
@@ -123,7 +124,7 @@ impl Task {
             // The log may yet renew what has expired by now, and otherwise deletes it.
             source.now_ms = 0;
         }
-        write(&source, request, destination, shared)
+        write(&source, request, destination, pacer, shared)
     }
 }
 
@@ -131,12 +132,14 @@ fn write(
     source: &Source,
     request: Request,
     destination: Destination,
+    pacer: Pacer,
     shared: &Arc<Shared>,
 ) -> Result<Summary, Error> {
     match destination {
         Destination::File(path) => {
             let file = OutputFile::create(&path).map_err(Error::failed)?;
-            let summary = source.write(request, file.writer().map_err(Error::failed)?)?;
+            let summary =
+                source.write(request, file.paced_writer(pacer).map_err(Error::failed)?)?;
             return file.commit().map(|()| summary).map_err(Error::failed);
         }
         Destination::Save(file) => {
