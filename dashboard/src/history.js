@@ -11,14 +11,22 @@ export async function nextHistory(before) {
   // Counters begin anew with a restart and with CONFIG RESETSTAT.
   if (!old || old.uptime_ms >= figures.uptime_ms || old.commands_total > figures.commands_total)
     return { figures, points: [] };
-  const calls = figures.latency.map(([, calls], at) => calls - old.latency[at][1]);
+  const [reads, writes] = [since(old.reads, figures.reads), since(old.writes, figures.writes)];
   const point = {
     time: Date.now() / 1000,
     rate: ((figures.commands_total - old.commands_total) * 1000) / (figures.uptime_ms - old.uptime_ms),
-    p50: percentile(figures.latency, calls, 0.5),
-    p99: percentile(figures.latency, calls, 0.99),
+    readP50: reads.p50,
+    readP99: reads.p99,
+    writeP50: writes.p50,
+    writeP99: writes.p99,
   };
   return { figures, points: [...before.points.slice(1 - POINTS), point] };
+}
+
+/** The percentiles of the requests between two figures. */
+function since(old, { latency }) {
+  const calls = latency.map(([, calls], at) => calls - old.latency[at][1]);
+  return { p50: percentile(latency, calls, 0.5), p99: percentile(latency, calls, 0.99) };
 }
 
 /** The upper bound of the bucket in which this share of the calls is reached. The last one has none. */

@@ -380,6 +380,16 @@ groups:
             Find them with SLOWLOG GET. Replace KEYS and reads of whole large collections with the
             SCAN commands, and check for CPU throttling.
 
+      - alert: FerricStoreSlowRequests
+        expr: histogram_quantile(0.99, rate(ferricstore_request_duration_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: More than 1 % of the {{ $labels.kind }}s wait over 100 ms for their reply.
+          description: >-
+            ferricstore_request_phase_seconds_total shows whether they execute, read from disk or
+            commit. For commits, set latency-monitor-threshold, and see LATENCY LATEST.
+
       - alert: FerricStoreReplicaStopped
         expr: ferricstore_replicas_stopped > 0
         for: 1m

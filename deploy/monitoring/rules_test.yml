@@ -234,3 +234,18 @@ tests:
           - { labels: '{alertname="FerricStoreCertificateExpiring", instance="soon"}', value: 1 }
           - { labels: '{alertname="FerricStoreCertificateExpiring", instance="past"}', value: 1 }
           - { labels: '{alertname="FerricStoreCertificateExpired", instance="past"}', value: 1 }
+
+  - name: slow writes alert although the many reads beside them are fast
+    interval: 1m
+    input_series:
+      - { series: 'ferricstore_request_duration_seconds_bucket{kind="read", le="0.065536"}', values: 0+90000x30 }
+      - { series: 'ferricstore_request_duration_seconds_bucket{kind="read", le="0.262144"}', values: 0+90000x30 }
+      - { series: 'ferricstore_request_duration_seconds_bucket{kind="read", le="+Inf"}', values: 0+90000x30 }
+      - { series: 'ferricstore_request_duration_seconds_bucket{kind="write", le="0.065536"}', values: 0+95x30 }
+      - { series: 'ferricstore_request_duration_seconds_bucket{kind="write", le="0.262144"}', values: 0+100x30 }
+      - { series: 'ferricstore_request_duration_seconds_bucket{kind="write", le="+Inf"}', values: 0+100x30 }
+    promql_expr_test:
+      - expr: count by (alertname, kind) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="FerricStoreSlowRequests", kind="write"}', value: 1 }

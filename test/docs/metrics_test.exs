@@ -79,7 +79,7 @@ defmodule FerricStore.Docs.MetricsTest do
   end
 
   defp labels(text, name) do
-    case Regex.run(~r/^#{name}\{(.*)\}/m, text) do
+    case Regex.run(~r/^#{name}(?:_count)?\{(.*)\}/m, text) do
       [_all, labels] ->
         Enum.map_join(Regex.scan(~r/(\w+)="/, labels), ", ", fn [_all, label] -> "`#{label}`" end)
 

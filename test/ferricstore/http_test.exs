@@ -90,6 +90,20 @@ defmodule FerricStore.HTTPTest do
       assert ~s(ferricstore_commands_total{command="mset"} 1) in samples
     end
 
+    test "requests count as reads or writes, and a write's time includes its commit" do
+      store = start_store()
+      for n <- 1..3, do: FerricStore.set("k", n, store: store)
+      FerricStore.command(["CONFIG", "RESETSTAT"], store: store)
+      for n <- 1..5, do: FerricStore.set("k", n, store: store)
+      {200, body} = get(start_http(store), "/metrics")
+
+      assert body =~ ~s(request_duration_seconds_count{kind="write"} 5\n)
+      assert body =~ ~s(request_duration_seconds_bucket{kind="write",le="+Inf"} 5\n)
+      assert body =~ ~s(request_phase_seconds_total{kind="read",phase="committing"} 0.0\n)
+      %{writes: writes} = FerricStore.stats(store)
+      assert writes.seconds >= writes.committing_seconds and writes.executing_seconds > 0
+    end
+
     test "the histogram's buckets contain each other" do
       store = start_store()
       for n <- 1..50, do: FerricStore.set("k", n, store: store)

@@ -3,10 +3,11 @@ import { Card, Facts, Shares, Table } from "../parts/basics.jsx";
 import { Chart } from "../parts/chart.jsx";
 
 const RATE = { rate: "commands per second" };
-const LATENCY = { p99: "p99", p50: "p50" };
+const LATENCY = { writeP99: "writes, p99", readP99: "reads, p99", writeP50: "writes, p50", readP50: "reads, p50" };
 
 export function Overview({ figures, points }) {
   const now = points.at(-1);
+  const slowest = Math.max(now?.readP99 ?? 0, now?.writeP99 ?? 0);
   const reads = figures.keyspace_hits + figures.keyspace_misses;
   const busiest = [...figures.commands].sort((one, other) => other[2] - one[2]).slice(0, 8);
   return (
@@ -15,7 +16,7 @@ export function Overview({ figures, points }) {
         large
         facts={{
           "Commands per second": now ? compact(now.rate) : "–",
-          "Latency, p99": now?.p99 ? micros(now.p99) : "–",
+          "Latency, p99": slowest ? micros(slowest) : "–",
           Keys: count(figures.keys),
           Data: size(figures.data_bytes),
           Clients: count(figures.connections),
@@ -26,13 +27,14 @@ export function Overview({ figures, points }) {
         <Card title="Operations" note="All clients, including this page.">
           <Chart points={points} lines={RATE} format={compact} />
         </Card>
-        <Card title="Latency" note="Execution time, excluding the wait for the disk.">
+        <Card title="Latency" note="From a request's arrival to its reply, including the wait for the disk.">
           <Chart points={points} lines={LATENCY} format={micros} />
         </Card>
         <Memory {...figures} />
         <Disk {...figures} />
         {figures.archive && <Archive {...figures.archive} />}
       </div>
+      <Requests Reads={figures.reads} Writes={figures.writes} />
       <Card title="Commands" note="The commands with the highest total time since startup.">
         <Table
           columns={["Command", "#Calls", "#Mean time", "#Failed"]}
@@ -45,6 +47,22 @@ export function Overview({ figures, points }) {
         />
       </Card>
     </>
+  );
+}
+
+function Requests(kinds) {
+  const row = ([kind, { latency, seconds, executing_seconds, reading_seconds, committing_seconds }]) => {
+    const requests = latency.reduce((sum, [, more]) => sum + more, 0);
+    const mean = (total) => micros((total * 1e6) / (requests || 1));
+    return [kind, count(requests), ...[seconds, executing_seconds, reading_seconds, committing_seconds].map(mean)];
+  };
+  return (
+    <Card title="Requests" note="The mean time of a request since startup, and its parts. A pipeline is one request.">
+      <Table
+        columns={["Kind", "#Requests", "#Latency", "#Executing", "#Reading from disk", "#Committing"]}
+        rows={Object.entries(kinds).map(row)}
+      />
+    </Card>
   );
 }
 

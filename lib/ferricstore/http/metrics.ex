@@ -63,6 +63,7 @@ defmodule FerricStore.HTTP.Metrics do
       archive(stats.archive),
       commands(stats.commands),
       latency(stats),
+      requests(read: stats.reads, write: stats.writes),
       virtual_machine()
     ]
   end
@@ -362,20 +363,50 @@ defmodule FerricStore.HTTP.Metrics do
     )
   end
 
-  # The engine counts each command in one bucket; Prometheus wants in each bucket all that were at most as long.
   defp latency(%{latency: buckets, commands: commands}) do
+    sum = Enum.reduce(commands, 0, &(elem(&1, 2) + &2)) / 1_000_000
+    samples = histogram(buckets, sum, [])
+    metric("command_duration_seconds", :histogram, "Command execution time.", samples)
+  end
+
+  @spec requests(keyword(map())) :: iodata()
+  defp requests(kinds) do
+    durations = for {kind, it} <- kinds, do: histogram(it.latency, it.seconds, kind: kind)
+
+    phases =
+      for {kind, it} <- kinds,
+          {phase, seconds} <- [
+            executing: it.executing_seconds,
+            reading: it.reading_seconds,
+            committing: it.committing_seconds
+          ],
+          do: {"", labels(kind: kind, phase: phase), seconds}
+
+    [
+      metric(
+        "request_duration_seconds",
+        :histogram,
+        "Time from a request's arrival to its reply, by kind: read or write.",
+        durations
+      ),
+      metric(
+        "request_phase_seconds_total",
+        :counter,
+        "The parts of that time: executing, reading from disk, and committing.",
+        phases
+      )
+    ]
+  end
+
+  # The engine counts each command in one bucket; Prometheus wants in each bucket all that were at most as long.
+  @spec histogram([{pos_integer() | :infinity, non_neg_integer()}], float(), keyword()) :: list()
+  defp histogram(buckets, sum, labels) do
     {samples, total} =
       Enum.map_reduce(buckets, 0, fn {bound, count}, below ->
-        {{"_bucket", labels(le: seconds(bound)), below + count}, below + count}
+        {{"_bucket", labels(labels ++ [le: seconds(bound)]), below + count}, below + count}
       end)
 
-    sum = Enum.reduce(commands, 0, &(elem(&1, 2) + &2)) / 1_000_000
-
-    metric("command_duration_seconds", :histogram, "Command execution time.", [
-      samples,
-      {"_sum", "", sum},
-      {"_count", "", total}
-    ])
+    [samples, {"_sum", labels(labels), sum}, {"_count", labels(labels), total}]
   end
 
   defp seconds(:infinity), do: "+Inf"
@@ -405,6 +436,8 @@ defmodule FerricStore.HTTP.Metrics do
       )
     ]
   end
+
+  defp labels([]), do: ""
 
   defp labels(labels) do
     "{" <>

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use ferric_resp::pool;
+use ferric_runtime::time::Tick;
 use ferric_server::clients::Client;
 use ferric_server::clients::orphans::{Footprint, Orphan};
+use ferric_server::statistics::requests::RequestTimer;
 use ferric_server::{MailEvent, Next, PinnedReply, Server, Session};
 
 use crate::byte_queue::ByteQueue;
@@ -51,6 +53,9 @@ pub(crate) struct Connection {
     pub next: Next,
     /// Replies that wait until the log is durable.
     pub held: HeldReplies,
+    pub request: RequestTimer,
+    /// When the log last released its replies.
+    pub released_at: Option<Tick>,
     /// Replies that wait until the client reads.
     pub output: ByteQueue,
     /// Input that was read while commands could not be executed.
@@ -96,6 +101,8 @@ impl Connection {
             state: State::Open,
             next: Next::Read,
             held: HeldReplies::default(),
+            request: RequestTimer::default(),
+            released_at: None,
             output: ByteQueue::default(),
             backlog: ByteQueue::default(),
             executed: 0,

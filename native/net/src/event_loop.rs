@@ -1,10 +1,12 @@
 //! A thread that serves clients.
 
+mod arrival_time;
 mod arrivals;
 mod input;
 mod next;
 mod orphans;
 mod replies;
+mod sync_choice;
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use ferric_engine::Lsn;
 use ferric_resp::pool;
+use ferric_runtime::time::{self, Tick};
 use ferric_runtime::watchdog;
 use ferric_server::Server;
 use ferric_server::opening::Current;
@@ -32,6 +35,8 @@ use crate::stream::ReadBuffers;
 use crate::throttle::Throttle;
 use crate::timers::Timers;
 use crate::workers::Workers;
+use arrival_time::ArrivalTime;
+use sync_choice::SyncChoice;
 
 /// The token of the inbox. A client socket's token is its slot.
 const INBOX: Token = Token(usize::MAX);
@@ -44,6 +49,8 @@ const MAX_LISTENERS: usize = 1 << 16;
 const MAX_EVENTS: usize = 1024;
 /// A reply buffer larger than this many bytes is not kept.
 const MAX_KEPT_REPLY_BYTES: usize = 256 << 10;
+/// The load is sampled far less often than this, so most rounds need not look at it.
+const BALANCE_INTERVAL: Duration = Duration::from_millis(1);
 
 pub(crate) struct EventLoop {
     /// Its position among the loops.
@@ -70,10 +77,8 @@ pub(crate) struct EventLoop {
     held_work: Duration,
     /// The log position for which a durability notification is registered, or 0 if none is.
     awaited: Lsn,
-    /// Whether this thread synced the log itself before the current round.
-    has_synced: bool,
-    /// The number of upcoming syncs that are left to the log's own thread.
-    delegated_syncs: u32,
+    sync_choice: SyncChoice,
+    arrival_time: ArrivalTime,
     timers: Timers,
     /// Relays clients that another node serves.
     relay: Option<Relay>,
@@ -81,6 +86,7 @@ pub(crate) struct EventLoop {
     accept_retry_at: Option<Instant>,
     failures: Throttle,
     load: LoadMeter,
+    balanced_at: Tick,
     options: Options,
     /// Set during shutdown: the deadline for closing the last clients.
     stop: Option<Instant>,
@@ -116,13 +122,14 @@ impl EventLoop {
             held: Vec::new(),
             held_work: Duration::ZERO,
             awaited: 0,
-            has_synced: false,
-            delegated_syncs: 0,
+            sync_choice: SyncChoice::default(),
+            arrival_time: ArrivalTime::new(time::tick()),
             timers: Timers::default(),
             relay: None,
             accept_retry_at: None,
             failures: Throttle::default(),
             load: LoadMeter::new(Instant::now()),
+            balanced_at: time::tick(),
             options,
             stop: None,
         })
@@ -154,11 +161,15 @@ impl EventLoop {
             watchdog::progress();
             self.release_replies();
             self.host.after_commands();
-            self.balance(inboxes);
+            let now = time::tick();
+            if now - self.balanced_at >= BALANCE_INTERVAL {
+                self.balanced_at = now;
+                self.balance(inboxes);
+            }
             if self.stop.is_some() && self.connections.is_empty() {
                 return false;
             }
-            self.run_round(inboxes);
+            self.run_round(inboxes, now);
             self.server.flush_forwarded();
             if self.wants_sync() {
                 // Notifications that the host has queued on this thread must not wait for the disk.
@@ -170,18 +181,19 @@ impl EventLoop {
 
     /// Prepares the loop to continue on another thread, because the disk has become slow.
     pub(crate) fn take_over(&mut self) {
-        self.delegated_syncs = replies::DELEGATED_SYNCS;
+        self.sync_choice.delegate_many();
         self.load = LoadMeter::new(Instant::now());
     }
 
     /// Waits for events, and gives each client that has something to do its turn.
-    fn run_round(&mut self, inboxes: &[Arc<Inbox>]) {
+    fn run_round(&mut self, inboxes: &[Arc<Inbox>], began: Tick) {
         let mut events = self.events.take().unwrap_or_else(|| Events::with_capacity(MAX_EVENTS));
         let timeout = self.timeout();
         if let Err(error) = self.poll.poll(&mut events, timeout) {
             // No other error is documented once the poll exists.
             assert!(error.kind() == io::ErrorKind::Interrupted, "polling failed: {error}");
         }
+        self.arrival_time.note_poll(began, time::tick());
         self.inbox.wake_up();
         self.follow_store();
         let mut left = events.iter().count();
@@ -198,7 +210,7 @@ impl EventLoop {
         }
         self.events = Some(events);
         self.inbox.take().into_iter().for_each(|event| self.handle_event(event, inboxes));
-        self.has_synced = false;
+        self.sync_choice.end_round();
         self.fire_timers();
         self.retry_accept(inboxes);
         for _ in 0..self.run_queue.len() {
@@ -351,8 +363,11 @@ impl EventLoop {
         let mut replies = std::mem::take(&mut self.replies);
         (connection.mail, connection.woken, connection.deadlock_at) = (false, false, None);
         connection.executed += bytes.len();
-        if !bytes.is_empty() && connection.footprint.is_some() {
-            connection.footprint = None;
+        if !bytes.is_empty() {
+            connection.request.note_arrival(self.arrival_time.of_input(connection.released_at));
+            if connection.footprint.is_some() {
+                connection.footprint = None;
+            }
         }
         session.set_runs_ahead(!connection.held.is_empty());
         let executed = unless_panicked(|| server.execute_pinning(session, bytes, &mut replies));

@@ -3,18 +3,27 @@
 use std::collections::VecDeque;
 
 use ferric_engine::Lsn;
+use ferric_server::statistics::requests::ExecutedRequest;
 
 /// A client's commands are executed until it has this many calls' replies held, or these take this
 /// much memory. A call executes one read of the socket at most.
 const MAX_CALLS: usize = 64;
 const MAX_BYTES: usize = 256 << 10;
 
+/// The result of one call of the executor.
+pub(crate) struct HeldCall {
+    /// The position that the replies wait for.
+    pub position: Lsn,
+    pub replies: Vec<u8>,
+    /// The request that they complete.
+    pub request: Option<ExecutedRequest>,
+}
+
 #[derive(Default)]
 pub(crate) struct HeldReplies {
-    /// The replies of each call, and the position that they wait for. Most clients have one call at
-    /// most, which needs no allocation.
-    first: Option<(Lsn, Vec<u8>)>,
-    later: VecDeque<(Lsn, Vec<u8>)>,
+    /// Most clients have one call at most, which needs no allocation.
+    first: Option<HeldCall>,
+    later: VecDeque<HeldCall>,
     bytes: usize,
 }
 
@@ -31,18 +40,25 @@ impl HeldReplies {
         self.calls() < MAX_CALLS && self.bytes < MAX_BYTES
     }
 
-    pub(crate) fn push(&mut self, position: Lsn, replies: Vec<u8>) {
-        self.bytes += replies.capacity();
+    pub(crate) fn push(&mut self, call: HeldCall) {
+        self.bytes += call.replies.capacity();
         match self.first {
-            None => self.first = Some((position, replies)),
-            Some(_) => self.later.push_back((position, replies)),
+            None => self.first = Some(call),
+            Some(_) => self.later.push_back(call),
         }
     }
 
-    /// Takes the replies up to the first that still has to wait.
-    pub(crate) fn take_due(&mut self, is_due: impl Fn(Lsn) -> bool) -> Option<Vec<u8>> {
+    /// Takes the replies up to the first that still has to wait, and passes their requests to `count`.
+    pub(crate) fn take_due(
+        &mut self,
+        is_due: impl Fn(Lsn) -> bool,
+        count: impl Fn(ExecutedRequest),
+    ) -> Option<Vec<u8>> {
         let mut due: Option<Vec<u8>> = None;
-        while let Some((_, replies)) = self.first.take_if(|(position, _)| is_due(*position)) {
+        while let Some(HeldCall { replies, request, .. }) =
+            self.first.take_if(|call| is_due(call.position))
+        {
+            request.into_iter().for_each(&count);
             self.first = self.later.pop_front();
             self.bytes -= replies.capacity();
             match &mut due {

@@ -1,11 +1,15 @@
 //! Runs commands: as bytes for connections, and as terms for the embedded API.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ferric_commands::Args;
 use ferric_commands::table::{self, Flag};
 use ferric_engine::Lsn;
+use ferric_runtime::time;
 use ferric_server::errors::OwnError;
+use ferric_server::executor::RequestKind;
+use ferric_server::statistics::requests::RequestTimer;
 use ferric_server::versions;
 use ferric_server::{Control, Next, Progress, Server, Session};
 use rustler::{Atom, Binary, Encoder, Env, Error, ListIterator, NifResult, ResourceArc, Term};
@@ -248,6 +252,22 @@ fn cancel_wait(env: Env<'_>, client: ResourceArc<Client>) -> NifResult<Atom> {
     Ok(atoms::ok())
 }
 
+/// Times a command from its first call. Its caller waits for the log in a call of its own, which
+/// knows no session.
+fn time_request(server: &Server, timer: &mut RequestTimer, progress: &Progress, has_reply: bool) {
+    progress.began.into_iter().for_each(|began| timer.note_arrival(began));
+    let Some(request) = timer.note_call(progress, has_reply) else { return };
+    let (engine, latency) = (server.engine(), server.stats().requests());
+    if engine.is_durable(progress.wait) {
+        return latency.note_answered(request);
+    }
+    let counted = Arc::clone(latency);
+    let count = Box::new(move |_| counted.note_committed(request, time::tick()));
+    if engine.wait_durable(progress.wait, count).is_some() {
+        latency.note_committed(request, time::tick());
+    }
+}
+
 /// Reports to the scheduler how much of the process's time slice a call took.
 fn charge(env: Env<'_>, took: Duration) {
     let percent = took.as_micros() * 100 / SLICE_US;
@@ -308,7 +328,15 @@ fn run_arguments<'a>(
     args: &[&[u8]],
     long: bool,
 ) -> NifResult<Term<'a>> {
-    run_call(env, client, long, |server, session, out| server.call(session, args, out, long))
+    // HTTP logs in for each request, which would count as a read of its own.
+    let is_login = matches!(args, [b"AUTH", ..]);
+    run_call(env, client, long, |server, session, out| {
+        let mut progress = server.call(session, args, out, long);
+        if is_login {
+            progress.kind = RequestKind::Wait;
+        }
+        progress
+    })
 }
 
 fn run_call<'a>(
@@ -318,12 +346,14 @@ fn run_call<'a>(
     run: impl FnOnce(&Server, &mut Session, &mut Vec<u8>) -> Progress,
 ) -> NifResult<Term<'a>> {
     let Some(mut state) = client.state()? else { return Ok(closing_reply(env, client.ending())) };
-    let SessionState { session, replies, awaited, generation, closed_server } = &mut *state;
+    let SessionState { session, replies, request, awaited, generation, closed_server } =
+        &mut *state;
     replies.clear();
     let current = client.store.server();
     let server = closed_server.as_ref().unwrap_or(&current);
     *generation = server.generation();
     let progress = run(server, session, replies);
+    time_request(server, request, &progress, !replies.is_empty());
     if !long {
         charge(env, progress.took);
     }

@@ -6,6 +6,7 @@ use ferric_server::memory_use::MemoryUse;
 use ferric_server::metrics::{METRICS, Reader, Sources};
 use ferric_server::replicaof::{Field, migration_status};
 use ferric_server::statistics::CommandStats;
+use ferric_server::statistics::requests::RequestSummary;
 use rustler::{Atom, Encoder, Env, NifMap, NifResult, ResourceArc, Term};
 
 use crate::atoms;
@@ -29,9 +30,41 @@ struct Metrics<'a> {
     recovery: &'static str,
     commands: Vec<(&'static str, u64, u64, u64)>,
     latency: Vec<(Term<'a>, u64)>,
+    reads: Requests<'a>,
+    writes: Requests<'a>,
     /// Empty unless the store follows a source.
     migration: Vec<(&'static str, Term<'a>)>,
     archive: Option<Archive>,
+}
+
+/// See [`RequestSummary`].
+#[derive(NifMap)]
+#[rustler(encode)]
+struct Requests<'a> {
+    latency: Vec<(Term<'a>, u64)>,
+    seconds: f64,
+    executing_seconds: f64,
+    reading_seconds: f64,
+    committing_seconds: f64,
+}
+
+fn requests(env: Env<'_>, summary: RequestSummary) -> Requests<'_> {
+    Requests {
+        latency: histogram(env, summary.buckets),
+        seconds: summary.total.as_secs_f64(),
+        executing_seconds: summary.executing.as_secs_f64(),
+        reading_seconds: summary.reading.as_secs_f64(),
+        committing_seconds: summary.committing.as_secs_f64(),
+    }
+}
+
+/// Each bucket's upper bound in microseconds, and its count.
+fn histogram(env: Env<'_>, buckets: Vec<(Option<u64>, u64)>) -> Vec<(Term<'_>, u64)> {
+    let bound = |limit: Option<u64>| match limit {
+        Some(us) => us.encode(env),
+        None => atoms::infinity().encode(env),
+    };
+    buckets.into_iter().map(|(limit, count)| (bound(limit), count)).collect()
 }
 
 #[derive(NifMap)]
@@ -88,10 +121,6 @@ fn stats<'a>(env: Env<'a>, store: ResourceArc<Store>) -> NifResult<Term<'a>> {
     let stats = if engine.has_blocked_shard() { engine.last_stats() } else { engine.stats() };
     server.note_used_memory(&stats);
     let (failure, paused) = (engine.failure(), engine.paused());
-    let bound = |limit: Option<u64>| match limit {
-        Some(us) => us.encode(env),
-        None => atoms::infinity().encode(env),
-    };
     let migration = migration_status(&server).into_iter().flat_map(|status| status.fields());
     let quorum = engine.durability() == Durability::Quorum;
     let map = Metrics {
@@ -112,7 +141,9 @@ fn stats<'a>(env: Env<'a>, store: ResourceArc<Store>) -> NifResult<Term<'a>> {
         recovery: stats.recovery,
         archive: archive(&server),
         commands: server.stats().commands().into_iter().map(command).collect(),
-        latency: server.stats().latency().into_iter().map(|(us, n)| (bound(us), n)).collect(),
+        latency: histogram(env, server.stats().latency()),
+        reads: requests(env, server.stats().requests().reads()),
+        writes: requests(env, server.stats().requests().writes()),
         migration: migration.map(|(name, value)| (name, field(env, value))).collect(),
     };
     let memory = MemoryUse::of(&server, &stats);

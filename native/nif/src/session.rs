@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 
 use ferric_server::clients::{self, Peer, Transport};
 use ferric_server::errors::OwnError;
+use ferric_server::statistics::requests::RequestTimer;
 use ferric_server::{Server, Session};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use rustler::{
@@ -61,6 +62,7 @@ pub(crate) struct Client {
 pub(crate) struct SessionState {
     pub session: Session,
     pub replies: Vec<u8>,
+    pub request: RequestTimer,
     /// The condition that the last embedded command must wait for before it is retried.
     pub awaited: Option<WaitCondition>,
     /// The store's generation when `awaited` was set. Reopening the store changes it.
@@ -182,6 +184,7 @@ fn session<'a>(env: Env<'a>, store: ResourceArc<Store>, peer: PeerTerm) -> Term<
         state: Mutex::new(Some(SessionState {
             session,
             replies: Vec::new(),
+            request: RequestTimer::default(),
             awaited: None,
             generation: 0,
             closed_server: None,

@@ -45,7 +45,7 @@ pub fn nested(ctx: &mut Context<'_, '_>, entry: &'static CommandEntry, args: Arg
         server.track(session.client(), (entry, args), transaction);
     }
     let (mark, position) = (ctx.reply.len(), session.monitor_position());
-    let started = time::now();
+    let started = time::tick();
     let (events, lookup_mark) = (ctx.events.len(), ctx.lookups.mark());
     let mut fetched = ferric_engine::WorkingSet::default();
     let outcome = loop {
@@ -113,7 +113,7 @@ pub fn nested(ctx: &mut Context<'_, '_>, entry: &'static CommandEntry, args: Arg
     }
     // A blocked command was counted when it blocked.
     let calls = u64::from(!session.acts_for_waiter());
-    let (failed, run) = (u64::from(text.is_some()), time::since(started));
+    let (failed, run) = (u64::from(text.is_some()), time::tick() - started);
     server.stats().executed(entry.index, calls, failed, run);
     report(ctx, entry, args, run, position);
     Ok(())

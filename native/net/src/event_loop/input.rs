@@ -149,7 +149,7 @@ impl EventLoop {
             State::Open => stream.readable || stream.ended || !backlog.is_empty(),
             State::Held if connection.can_run_ahead(&self.server) => {
                 // This thread has better to do than to wait for the disk.
-                self.delegated_syncs = self.delegated_syncs.max(1);
+                self.sync_choice.delegate_next();
                 true
             }
             State::Closing => stream.readable,

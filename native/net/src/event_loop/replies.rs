@@ -4,17 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ferric_resp::pool;
+use ferric_runtime::time;
 use ferric_server::Progress;
 use mio::unix::SourceFd;
 use mio::{Interest, Token};
 
 use super::{EventLoop, find};
 use crate::connection::State;
+use crate::held::HeldCall;
 use crate::inbox::{ConnectionKey, LoopEvent};
 
-/// The number of syncs left to the log's own thread after a sync on this thread delayed a client
-/// that needed none.
-pub(super) const DELEGATED_SYNCS: u32 = 100;
 /// Held work that justifies waking the log's own thread, which then writes it while the event loop
 /// continues.
 const EARLY_SYNC_MIN_WORK: Duration = Duration::from_micros(700);
@@ -33,12 +32,13 @@ impl EventLoop {
         progress: Progress,
         replies: &mut Vec<u8>,
     ) {
+        let request =
+            self.get(key).and_then(|it| it.request.note_call(&progress, !replies.is_empty()));
         let Progress { wait, next, missing, took, .. } = progress;
         self.register_wakeup(key, &next, missing);
         let durable = wait == 0 || self.server.engine().is_durable(wait);
-        if durable && self.has_synced && !replies.is_empty() {
-            // This reply could have been sent while this thread waited for the disk.
-            self.delegated_syncs = DELEGATED_SYNCS;
+        if durable && !replies.is_empty() {
+            self.sync_choice.note_free_reply(|| self.arrival_time.missed());
         }
         let Some(connection) = self.get(key) else { return };
         connection.next = next;
@@ -46,9 +46,16 @@ impl EventLoop {
             connection.client.abandon();
         }
         if durable && connection.held.is_empty() {
-            return self.send(key, replies);
+            self.send(key, replies);
+            return request
+                .into_iter()
+                .for_each(|it| self.server.stats().requests().note_answered(it));
         }
-        connection.held.push(wait, std::mem::take(replies));
+        connection.held.push(HeldCall {
+            position: wait,
+            replies: std::mem::take(replies),
+            request,
+        });
         connection.state = State::Held;
         if connection.stream.hung_up {
             self.keep_place(key);
@@ -120,19 +127,14 @@ impl EventLoop {
         if self.held_work >= EARLY_SYNC_MIN_WORK && left >= EARLY_SYNC_MIN_CLIENTS {
             // Delegate the sync at the end of the round too, because the first clients have sent
             // more by then.
-            self.delegated_syncs = self.delegated_syncs.max(1);
+            self.sync_choice.delegate_next();
             self.release_replies();
         }
     }
 
     /// Whether this thread should sync the log itself at the end of a round.
     pub(super) fn wants_sync(&mut self) -> bool {
-        if self.held.is_empty() {
-            return false;
-        }
-        self.has_synced = self.delegated_syncs == 0;
-        self.delegated_syncs = self.delegated_syncs.saturating_sub(1);
-        self.has_synced
+        !self.held.is_empty() && self.sync_choice.syncs_here()
     }
 
     /// Sends the held replies whose log positions have become durable.
@@ -147,9 +149,14 @@ impl EventLoop {
             .partition(|(position, _)| engine.is_durable(*position));
         self.held = waiting;
         for (_, key) in due {
-            if let Some(connection) = self.get(key).filter(|it| it.state == State::Held)
-                && let Some(mut replies) = connection.held.take_due(|it| engine.is_durable(it))
+            let (latency, now) = (self.server.stats().requests(), time::tick());
+            if let Some(connection) =
+                find(&mut self.connections, key).filter(|it| it.state == State::Held)
+                && let Some(mut replies) = connection
+                    .held
+                    .take_due(|it| engine.is_durable(it), |it| latency.note_committed(it, now))
             {
+                connection.released_at = Some(now);
                 self.send(key, &mut replies);
                 pool::recycle(replies);
             }

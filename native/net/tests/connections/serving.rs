@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ferric_engine::io::sim::Fault;
 use ferric_server::ServerOptions;
+use ferric_server::statistics::requests::RequestSummary;
 use ferric_server::testing::Fixture;
 
 use crate::client::Client;
@@ -25,7 +26,10 @@ over!([tcp, unix, tls]:
     stopping_lets_commands_end_but_not_for_ever,
 );
 
-over!([tcp]: deep_pipelines_are_on_disk_when_they_are_answered);
+over!([tcp]:
+    deep_pipelines_are_on_disk_when_they_are_answered,
+    requests_are_timed_until_their_replies_leave,
+);
 
 fn commands_are_answered_in_order_however_they_arrive(setup: &Setup) {
     let mut clients: Vec<_> = (0..20).map(|_| setup.connect()).collect();
@@ -38,6 +42,30 @@ fn commands_are_answered_in_order_however_they_arrive(setup: &Setup) {
     }
     let replies: String = (1..=20_000).map(|n| format!(":{n}\n")).collect();
     clients[0].ask(&"INCR n\n".repeat(20_000), &replies);
+}
+
+fn requests_are_timed_until_their_replies_leave(setup: &Setup) {
+    let latency = setup.node().server.stats().requests();
+    let engine = setup.node().server.engine();
+    let counts = || {
+        let count = |it: RequestSummary| it.buckets.iter().map(|(_, count)| count).sum::<u64>();
+        (count(latency.reads()), count(latency.writes()))
+    };
+    let (mut writer, mut reader) = (setup.connect(), setup.connect());
+    let disk = setup.node().stop_disk();
+    writer.send("SET a 1\nGET a\n");
+    eventually("the write has run", || !engine.is_durable(engine.written()));
+    reader.ask("GET b\n", "$-1\n");
+    reader.ask("BLPOP list 0.01\n", "*-1\n");
+    assert_eq!(counts(), (1, 0));
+
+    drop(disk);
+    writer.expect("+OK\n$1\n1\n");
+    assert_eq!(counts(), (1, 1));
+    let (reads, writes) = (latency.reads(), latency.writes());
+    assert_eq!(reads.committing, Duration::ZERO);
+    assert!(writes.committing > Duration::ZERO);
+    assert!(writes.total >= writes.committing + writes.executing);
 }
 
 fn waiting_clients_wake_on_data_and_on_timeout(setup: &Setup) {

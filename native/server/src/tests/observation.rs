@@ -1,5 +1,10 @@
 //! MONITOR, the slow log and hot keys.
 
+use std::sync::Arc;
+use std::time::Duration;
+
+use ferric_runtime::sim::Simulation;
+
 use crate::testing::{Fixture, local_peer};
 
 /// The lines that a monitor receives while another client runs these commands.
@@ -99,4 +104,18 @@ fn commands_in_transactions_count_as_well() {
         reply.starts_with("*2\r\n") && reply.contains("alone") && reply.contains("queued"),
         "{reply}"
     );
+}
+
+#[test]
+fn the_latency_monitor_lists_commits_from_its_threshold_on() {
+    let _simulation = Simulation::start(1);
+    let mut fixture = Fixture::new();
+    fixture.disk.set_latency(Arc::new(|_| Duration::from_millis(7)));
+    for (threshold, is_listed) in [(0, false), (50, false), (5, true)] {
+        fixture.run(&format!("CONFIG SET latency-monitor-threshold {threshold}"));
+        fixture.run("SET a 1");
+        fixture.wait_until_durable(fixture.server.engine().written());
+        let latest = fixture.run("LATENCY LATEST");
+        assert_eq!(latest.contains("commit"), is_listed, "{latest}");
+    }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ferric_engine::{LockUsage, Lsn, Missing, PinnedValue};
+use ferric_runtime::time::Tick;
 
 use crate::base::control::Control;
 
@@ -15,6 +16,10 @@ pub struct Progress {
     pub next: Next,
     /// With [`Next::Cold`], the data to fetch before the next call; otherwise empty.
     pub missing: Missing,
+    /// What the commands have done.
+    pub kind: RequestKind,
+    /// When the first one began, if any could.
+    pub began: Option<Tick>,
     /// How long the commands took, as far as it was measured.
     pub took: Duration,
     /// The part of `took` during which the commands held one shard's lock.
@@ -30,9 +35,19 @@ impl Progress {
     /// Nothing was executed, and nothing more will be.
     pub fn closed() -> Progress {
         let next = Next::Control(Control::Close);
-        let (missing, exclusive) = Default::default();
-        Progress { wait: 0, next, missing, took: Duration::ZERO, exclusive }
+        let (missing, kind, exclusive) = Default::default();
+        Progress { wait: 0, next, missing, kind, began: None, took: Duration::ZERO, exclusive }
     }
+}
+
+/// The histogram that a request counts in. Of several commands, the greatest kind counts.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RequestKind {
+    #[default]
+    Read,
+    Write,
+    /// The client has asked to wait, so it counts in none.
+    Wait,
 }
 
 /// Why a call ended.

@@ -1,11 +1,10 @@
 //! The state of one call, and the loop over its commands.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use ferric_commands::notifications::Events;
-use ferric_commands::table::{CommandEntry, Flag, Trait};
-use ferric_engine::{Access, EarlierCommands, Key, Lsn};
+use ferric_commands::table::{self, CommandEntry, Flag, Trait};
+use ferric_engine::{Access, EarlierCommands, Key, Lsn, Missing};
 use ferric_resp::{ArgSlices, Encoder, Feed, Limits, Step};
 
 use super::limits::{
@@ -16,7 +15,7 @@ use super::lookahead::Lookahead;
 use super::meter::Meter;
 use super::{Ran, find, reads};
 use crate::base::control::Control;
-use crate::base::progress::{Exclusive, Next, PinnedReply};
+use crate::base::progress::{Exclusive, Next, PinnedReply, Progress, RequestKind};
 use crate::execution::memory::MAX_UNCHARGED_ARG_BYTES;
 use crate::execution::scripts;
 use crate::node::context::Args;
@@ -76,6 +75,8 @@ pub struct Batch<'c> {
     pub(super) target: Option<Position>,
     /// The replies are valid only if this node is still the leader at the end of the call.
     pub(super) needs_lease: bool,
+    /// The kind of the commands that have been forwarded, or wait for a job.
+    pub(super) kind: RequestKind,
     /// The number of actions other than local reads.
     pub(super) unrepeatable: usize,
     /// A lease, or the bound on staleness, lets this call read without a barrier.
@@ -156,6 +157,7 @@ impl<'c> Batch<'c> {
             groups: permit.groups(),
             target: None,
             needs_lease: !routes,
+            kind: RequestKind::Read,
             unrepeatable: 0,
             is_current: false,
             unread: 0,
@@ -325,13 +327,35 @@ impl<'c> Batch<'c> {
                 }
             },
         };
-        if self.session.reply_mode != ReplyMode::On && !matches!(ran, Ran::Stopped(_)) {
-            self.drop_reply(mark, args);
+        match ran {
+            Ran::Stopped(Next::Waiting) => self.note_wait(args),
+            Ran::Stopped(_) => {}
+            _ if self.session.reply_mode != ReplyMode::On => self.drop_reply(mark, args),
+            _ => {}
         }
         if self.session.earlier_mail.is_some() {
             self.insert_earlier_mail(mark);
         }
         ran
+    }
+
+    /// Notes the kind of a command that has no effect here yet.
+    pub(super) fn note_kind(&mut self, entry: &'static CommandEntry, args: Args<'_>) {
+        let entry = table::wrapped(entry, args).map_or(entry, |(inner, _)| inner);
+        let writes = entry.has(Flag::Write) || entry.has(Flag::MayReplicate);
+        let is_job = entry.has(Flag::Admin);
+        if is_job || entry.has(Flag::Blocking) || entry.is(Trait::WaitsForReplicas) {
+            self.kind = RequestKind::Wait;
+        } else if writes || entry.is(Trait::RunsTransaction) {
+            self.kind = self.kind.max(RequestKind::Write);
+        }
+    }
+
+    #[cold]
+    fn note_wait(&mut self, args: Args<'_>) {
+        if let Ok(entry) = find(args) {
+            self.note_kind(entry, args);
+        }
     }
 
     /// CLIENT REPLY: drops the reply that begins at `mark` when it is not wanted.
@@ -369,19 +393,20 @@ impl<'c> Batch<'c> {
     #[inline(always)]
     pub fn finish(
         &mut self,
-        next: &Next,
+        next: Next,
+        missing: Missing,
         out: &mut Vec<u8>,
         bytes_in: usize,
         now_ms: u64,
-    ) -> (Lsn, Duration, Exclusive) {
+    ) -> Progress {
         if self.access.holds_frame() {
             self.write_receipt();
         }
-        if *next == Next::Control(Control::Close) {
+        if next == Next::Control(Control::Close) {
             self.session.close();
         }
         self.access.keep_locked(false);
-        self.release_fetched(next);
+        self.release_fetched(&next);
         // Deliver the messages that the last command published to its own client.
         if !self.take_mail(MAX_REPLY_BYTES) {
             self.session.client().mailbox().notify(MailEvent::Arrived);
@@ -409,7 +434,18 @@ impl<'c> Batch<'c> {
             0 if bytes_out == 0 => 0,
             position => self.server.engine().hold_reply(position),
         };
-        (wait, took, Exclusive::of(self.access.locking(), commands - self.merged, took))
+        let exclusive = Exclusive::of(self.access.locking(), commands - self.merged, took);
+        let local = match next {
+            // A pause of clients also blocks, but has no waiter.
+            Next::Control(Control::Block(_)) if self.session.blocked().is_some() => {
+                RequestKind::Wait
+            }
+            Next::Control(Control::Sleep(_)) => RequestKind::Wait,
+            _ if self.access.has_written() => RequestKind::Write,
+            _ => RequestKind::Read,
+        };
+        let (kind, began) = (self.kind.max(local), Some(self.meter.started()));
+        Progress { wait, next, missing, kind, began, took, exclusive }
     }
 
     /// Takes the pinned value for the gap in the replies. `server` is the batch's own, with a

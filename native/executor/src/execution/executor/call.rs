@@ -138,7 +138,7 @@ impl Server {
         };
         let bytes = if stopped { 0 } else { arg_bytes };
         let now_ms = steady_ms();
-        let (wait, took, exclusive) = batch.finish(&next, out, bytes, now_ms);
+        let progress = batch.finish(next, missing, out, bytes, now_ms);
         drop(batch);
         session.touch(now_ms);
         if !stopped {
@@ -152,7 +152,7 @@ impl Server {
             return (Progress::of(Next::Again), true);
         }
         // A stopped command has no reply that could depend on the log.
-        (Progress { wait: if stopped { 0 } else { wait }, next, missing, took, exclusive }, stopped)
+        (Progress { wait: if stopped { 0 } else { progress.wait }, ..progress }, stopped)
     }
 }
 

@@ -213,53 +213,55 @@ fn run_batch<'s>(
     let mut input = std::mem::take(&mut session.input);
     let limits = server.limits(session);
     let mut feed = input.decoder.feed(bytes, &limits);
-    let mut batch = Batch::new(server, session, permit, out, long, now_us);
-    batch.begin(is_live);
-    batch.takes_streams = true;
-    if pinned.is_some() && !batch.measures {
-        batch.reply.allow_gap();
-    }
-    // Deliver messages first, so that no reply overtakes an earlier message. The exception is the
-    // reply to a blocked command, which may precede the messages that it caused.
-    let waited = batch.session.blocked().is_some();
-    let flooded = !waited && !batch.take_mail(MAX_REPLY_BYTES);
-    let stopped = match flooded {
-        // Only now would the killer's fence wait for this call.
-        _ if batch.session.client().is_killed() => Some(Next::Control(Control::Close)),
-        true => Some(Next::Again),
-        false => batch.resume_blocked(),
+    // A block ends the batch, because `drop` would copy it first.
+    let (mut completed, now_ms) = {
+        let mut batch = Batch::new(server, session, permit, out, long, now_us);
+        batch.begin(is_live);
+        batch.takes_streams = true;
+        if pinned.is_some() && !batch.measures {
+            batch.reply.allow_gap();
+        }
+        // Deliver messages first, so that no reply overtakes an earlier message. The exception is the
+        // reply to a blocked command, which may precede the messages that it caused.
+        let waited = batch.session.blocked().is_some();
+        let flooded = !waited && !batch.take_mail(MAX_REPLY_BYTES);
+        let stopped = match flooded {
+            // Only now would the killer's fence wait for this call.
+            _ if batch.session.client().is_killed() => Some(Next::Control(Control::Close)),
+            true => Some(Next::Again),
+            false => batch.resume_blocked(),
+        };
+        let resumed = stopped.is_some();
+        let next = stopped.unwrap_or_else(|| batch.drain(&mut feed, &mut input.slices, limits));
+        drop(feed);
+        let next = match next {
+            Next::Control(Control::Close) => next,
+            next => batch.send_round().unwrap_or(next),
+        };
+        let (needs_lease, has_only_read) = (batch.needs_lease, batch.unrepeatable == 0);
+        let missing = match next {
+            Next::Cold if resumed => batch.missing_of_resumed(),
+            Next::Cold => batch.missing_of(input.decoder.pending(), &mut input.slices),
+            _ => Missing::default(),
+        };
+        let now_ms = steady_ms();
+        if let Some(pinned) = pinned {
+            *pinned = batch.take_pinned_reply(server);
+        }
+        let progress = batch.finish(next, missing, out, bytes.len(), now_ms);
+        (Completed { progress, needs_lease, has_only_read }, now_ms)
     };
-    let resumed = stopped.is_some();
-    let next = stopped.unwrap_or_else(|| batch.drain(&mut feed, &mut input.slices, limits));
-    drop(feed);
-    let mut next = match next {
-        Next::Control(Control::Close) => next,
-        next => batch.send_round().unwrap_or(next),
-    };
-    let (needs_lease, has_only_read) = (batch.needs_lease, batch.unrepeatable == 0);
-    let missing = match next {
-        Next::Cold if resumed => batch.missing_of_resumed(),
-        Next::Cold => batch.missing_of(input.decoder.pending(), &mut input.slices),
-        _ => Missing::default(),
-    };
-    let now_ms = steady_ms();
-    if let Some(pinned) = pinned {
-        *pinned = batch.take_pinned_reply(server);
-    }
-    let (wait, took, exclusive) = batch.finish(&next, out, bytes.len(), now_ms);
-    drop(batch);
     if session.restore(input) {
         charge_buffers(server, session.client());
     }
-    if matches!(next, Next::Read)
+    if matches!(completed.progress.next, Next::Read)
         && let Some(control) = server.after_growth(session.client(), now_ms)
     {
-        next = Next::Control(control);
+        completed.progress.next = Next::Control(control);
     }
     // A client that only gets messages is idle.
     if !bytes.is_empty() {
         session.touch(now_ms);
     }
-    let progress = Progress { wait, next, missing, took, exclusive };
-    Completed { progress, needs_lease, has_only_read }
+    completed
 }

@@ -8,7 +8,7 @@
 use std::time::{Duration, Instant};
 
 use ferric_commands::lookup_counters::LookupCounters;
-use ferric_runtime::time;
+use ferric_runtime::time::{self, Tick};
 
 use crate::state::statistics::Stats;
 
@@ -22,12 +22,10 @@ pub(super) struct Meter<'c> {
     /// Each call is timed individually.
     exact: bool,
     slice: Duration,
-    started: Instant,
-    read: Instant,
-    /// The time from `started` to the last reading. Subtracting instants is not cheap.
+    started: Tick,
+    read: Tick,
+    /// The time from `started` to the last reading.
     took: Duration,
-    /// `read` has been set back to when a command first stopped.
-    is_resumed: bool,
     index: usize,
     calls: u64,
     failed: u64,
@@ -37,7 +35,7 @@ pub(super) struct Meter<'c> {
 impl<'c> Meter<'c> {
     #[inline]
     pub(super) fn new(stats: &'c Stats, slice: Duration, exact: bool) -> Meter<'c> {
-        let started = time::now();
+        let started = time::tick();
         Meter {
             lookups: LookupCounters::default(),
             stats,
@@ -46,7 +44,6 @@ impl<'c> Meter<'c> {
             started,
             read: started,
             took: Duration::ZERO,
-            is_resumed: false,
             index: 0,
             calls: 0,
             failed: 0,
@@ -54,9 +51,13 @@ impl<'c> Meter<'c> {
         }
     }
 
+    pub(super) fn started(&self) -> Tick {
+        self.started
+    }
+
     /// Disregards the time so far. No command may have begun.
     pub(super) fn restart(&mut self) {
-        self.started = time::now();
+        self.started = time::tick();
         self.read = self.started;
     }
 
@@ -73,7 +74,7 @@ impl<'c> Meter<'c> {
     /// time.
     pub(super) fn resume(&mut self, stopped: Instant) {
         self.read_clock();
-        (self.read, self.is_resumed) = (stopped, true);
+        self.read = time::tick() - time::since(stopped);
     }
 
     /// Ends a command. Returns its duration if it was timed individually, as the first of a batch
@@ -125,9 +126,9 @@ impl<'c> Meter<'c> {
 
     /// Returns the duration of the calls since the last reading.
     fn end_run(&mut self) -> Duration {
-        let now = time::now();
+        let now = time::tick();
         let run = now - self.read;
-        self.took = if self.is_resumed { now - self.started } else { self.took + run };
+        self.took = now - self.started;
         let (hits, misses) = self.lookups.take();
         self.stats.lookups(hits, misses);
         self.stats.executed(self.index, self.calls, self.failed, run);

@@ -328,6 +328,7 @@ impl Batch<'_> {
 
     pub(super) fn enqueue(&mut self, entry: &'static CommandEntry, args: Args<'_>) {
         self.session.forward.add(entry, args);
+        self.note_kind(entry, args);
         self.note_write(entry);
         self.sample(entry, args);
         let client = self.session.client();

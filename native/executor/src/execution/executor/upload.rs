@@ -3,6 +3,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use ferric_engine::Missing;
+
 use super::batch::Batch;
 use crate::base::clock::steady_ms;
 use crate::base::progress::{Next, Progress};
@@ -141,8 +143,8 @@ pub(super) fn skip_refused(
             Progress::closed().next
         }
     };
-    let (wait, ..) = batch.finish(&next, out, bytes.len(), now_ms);
-    Some(Progress { wait, ..Progress::of(next) })
+    let progress = batch.finish(next, Missing::default(), out, bytes.len(), now_ms);
+    Some(progress)
 }
 
 impl Batch<'_> {

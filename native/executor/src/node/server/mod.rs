@@ -161,6 +161,11 @@ impl Node {
 impl Server {
     pub fn new(node: Arc<Node>, engine: Arc<Engine>, opening: Opening) -> Server {
         node.scripts.size_by(engine.max_memory());
+        let observation = Arc::clone(&node.observation);
+        let config = Arc::clone(&node.observer.config);
+        engine.on_slow_commit(Box::new(move |took, work| {
+            observation.note_slow_commit(took, work, config.tunables());
+        }));
         Server {
             shards: u16::try_from(engine.shards()).unwrap_or(u16::MAX).max(1),
             field_expiry: Arc::clone(&node.observer.field_expiry),

@@ -258,7 +258,7 @@ fn a_panic_becomes_an_error_reply() {
     let mut batch = Batch::new(server, &mut fixture.session, &permit, &mut out, false, 1_000);
     batch.begin(false);
     assert!(matches!(batch.execute(entry, &[b"defective"]), Ran::Done));
-    batch.finish(&Next::Read, &mut out, 0, 0);
+    batch.finish(Next::Read, ferric_engine::Missing::default(), &mut out, 0, 0);
     drop(batch);
     assert_eq!(out, b"-ERR internal error\r\n");
     // The shard that the handler had locked is free again.
@@ -293,7 +293,7 @@ fn a_command_with_a_job_replies_when_the_job_is_done() {
             batch.begin(false);
             batch.session.handlers = Some(&[Some(background)]);
             let ran = batch.execute(entry, &[b"background", arg]);
-            batch.finish(&Next::Read, &mut out, 0, 0);
+            batch.finish(Next::Read, ferric_engine::Missing::default(), &mut out, 0, 0);
             drop(batch);
             assert_eq!(String::from_utf8_lossy(&out), expected);
             matches!(ran, Ran::Stopped(Next::Waiting))

@@ -2,10 +2,26 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use ferric_engine::DiskWork;
 use ferric_runtime::sync::Mutex;
 
 /// Maximum samples that are kept of an event, as in Redis.
 const MAX_SAMPLES: usize = 160;
+
+/// The event for a slow commit beside this work.
+pub fn commit_event(work: Option<DiskWork>) -> &'static str {
+    match work {
+        None => "commit",
+        Some(DiskWork::NewSegment) => "commit-new-segment",
+        Some(DiskWork::Deletion) => "commit-deletion",
+        Some(DiskWork::Compaction) => "commit-compaction",
+        Some(DiskWork::Checkpoint) => "commit-checkpoint",
+        Some(DiskWork::Sealing) => "commit-sealing",
+        Some(DiskWork::Copy) => "commit-copy",
+        Some(DiskWork::Scrub) => "commit-scrub",
+        Some(DiskWork::Zeros) => "commit-zeros",
+    }
+}
 
 /// The slowest occurrence of an event within one second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,20 +8,22 @@ pub mod key_profile;
 pub mod latency;
 pub mod monitors;
 pub mod observation;
+pub mod requests;
 pub mod slowlog;
 mod threads;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ferric_commands::table;
 use ferric_runtime::sync::Mutex;
 
 use crate::base::striped::Striped;
+use requests::RequestLatency;
 
 /// Number of latency buckets: four to an octave from 1 µs to 2²² µs (4 s), one below, one above.
 pub const BUCKETS: usize = 22 * 4 + 2;
@@ -63,6 +65,21 @@ fn bucket_of(nanos: u64) -> usize {
 fn octaves(buckets: &[u64; BUCKETS]) -> impl Iterator<Item = &[u64]> {
     let (first, others) = buckets.split_at(1);
     std::iter::once(first).chain(others.chunks(4))
+}
+
+/// Merges buckets into octaves, each with its upper bound in microseconds.
+fn by_octave(buckets: [u64; BUCKETS]) -> Vec<(Option<u64>, u64)> {
+    let mut merged = Vec::new();
+    let mut count = 0;
+    for (bucket, calls) in buckets.into_iter().enumerate() {
+        count += calls;
+        let ends_octave = bucket % 4 == 0 || bucket == BUCKETS - 1;
+        if ends_octave {
+            merged.push((bucket_limit(bucket).map(|nanos| nanos / 1_000), count));
+            count = 0;
+        }
+    }
+    merged
 }
 
 /// Upper bound of a bucket in nanoseconds (exclusive); `None` for the last one.
@@ -220,6 +237,7 @@ pub struct ExternalCounters {
 #[derive(Default)]
 pub struct Stats {
     calls: Box<Striped<CallCounters>>,
+    requests: Arc<RequestLatency>,
     errors_by_kind: Mutex<BTreeMap<String, u64>>,
     connections: AtomicU64,
     refused: AtomicU64,
@@ -284,6 +302,7 @@ impl Stats {
     /// Resets the counters (CONFIG RESETSTAT).
     pub fn reset(&self) {
         self.calls.all().for_each(CallCounters::reset);
+        self.requests.reset();
         self.errors_by_kind.lock().clear();
         *self.samples.lock() = Samples::default();
         for counter in [
@@ -485,17 +504,13 @@ impl Stats {
     /// Executions of all commands by duration: upper bound in microseconds (`None`: unbounded) and
     /// count, one bucket an octave.
     pub fn latency(&self) -> Vec<(Option<u64>, u64)> {
-        let mut merged: Vec<(Option<u64>, u64)> = Vec::new();
-        let mut count = 0;
-        for (bucket, calls) in self.buckets(0..table::entries().len()).into_iter().enumerate() {
-            count += calls;
-            let ends_octave = bucket % 4 == 0 || bucket == BUCKETS - 1;
-            if ends_octave {
-                merged.push((bucket_limit(bucket).map(|nanos| nanos / 1_000), count));
-                count = 0;
-            }
-        }
-        merged
+        by_octave(self.buckets(0..table::entries().len()))
+    }
+
+    /// The latency that clients see, which the transports count.
+    #[inline]
+    pub fn requests(&self) -> &Arc<RequestLatency> {
+        &self.requests
     }
 
     /// Durations in nanoseconds below which the given percentages of a command's executions stayed,

@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, Flag};
+use ferric_engine::DiskWork;
 
 use super::hot_keys::HotKeys;
 use super::key_profile::{Cost, KeyProfile};
-use super::latency::{LatencyMonitor, Sample};
+use super::latency::{LatencyMonitor, Sample, commit_event};
 use super::monitors::Monitors;
 use super::slowlog::SlowLog;
+use crate::base::clock::wall_clock_us;
 use crate::state::clients::Client;
 use crate::state::config::tunables::Tunables;
 use crate::state::forward::mesh::Mesh;
@@ -54,6 +56,16 @@ impl Observation {
             let event = if call.0.has(Flag::Fast) { "fast-command" } else { "command" };
             let millis = micros.unsigned_abs() / 1000;
             self.latency.add(event, Sample { at_s: now_us / 1_000_000, millis });
+        }
+    }
+
+    /// Records a write of the log in the latency monitor, if it reaches the threshold.
+    pub fn note_slow_commit(&self, took: Duration, work: Option<DiskWork>, tunables: &Tunables) {
+        let millis = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+        let threshold = tunables.latency_threshold.get();
+        if threshold > 0 && millis >= threshold.unsigned_abs() {
+            let sample = Sample { at_s: wall_clock_us() / 1_000_000, millis };
+            self.latency.add(commit_event(work), sample);
         }
     }
 

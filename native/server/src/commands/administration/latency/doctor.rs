@@ -13,6 +13,15 @@ fn advice(event: &str) -> &'static str {
              Use the SCAN commands for large collections. If keys are read from disk, \
              raise FERRICSTORE_MAX_MEMORY."
         }
+        "commit" => {
+            "The disk was slow or busy, or the commits were large. See disk_limit in INFO, \
+             and look for other users of the disk."
+        }
+        "commit-compaction" => "Compaction used the disk meanwhile. Lower FERRICSTORE_MERGE_RATE.",
+        event if event.starts_with("commit-") => {
+            "The work in the event's name used the disk meanwhile. It yields to commits unless \
+             the disk is nearly full, so free some space, or use a faster disk."
+        }
         _ => {
             "Constant-time commands are slow when their keys are read from disk \
              (tier_cold_reads in INFO ferricstore), or when no CPU is free."
