@@ -249,12 +249,12 @@ fn slow_zeros_and_changes_of_segment_lose_no_overlapping_frame() {
     let _simulation = simulated();
     let is_intact = |queue| {
         let io = slow_disk_with(queue);
-        // Some writes are slow, among them the zeros that jump ahead of the frames.
+        // Some writes stall, and the zeros that jump ahead of the frames are always slow.
         let (count, last) = (AtomicU64::new(0), AtomicU64::new(0));
         io.set_latency(Arc::new(move |offset| {
             let jumps_ahead = offset > last.swap(offset, Ordering::Relaxed) + BLOCK;
-            let period = if jumps_ahead { 3 } else { 13 };
-            LATENCY * if count.fetch_add(1, Ordering::Relaxed) % period == 0 { 20 } else { 1 }
+            let is_stalled = count.fetch_add(1, Ordering::Relaxed) % 13 == 0;
+            LATENCY * if is_stalled { 20 } else { 1 + 3 * u32::from(jumps_ahead) }
         }));
         let mut options = Options { writes_zeros: true, ..options(&io) };
         options.tuning.fill_bytes = 2 * BLOCK;
