@@ -110,6 +110,21 @@ pub const EXCEPTIONS: &[Exception] = &[
         reason: "It searches all connections for those that use the token.",
     },
     Exception {
+        scenarios: &["many of everything"],
+        examples: &[concat!(
+            r##"FUNCTION LOAD REPLACE "#!lua name=own\nredis.register_function{"##,
+            r#"function_name='own', callback=function() end, flags={'no-writes'}}""#,
+        )],
+        max_growth: &[(Count::Instructions, 1_000_000), (Count::BytesAllocated, 16_000)],
+        reason: "A transaction changes its own copy of the list of libraries.",
+    },
+    Exception {
+        scenarios: &["whole t-digest"],
+        examples: &["TDIGEST.RESET copy"],
+        max_growth: &[(Count::BytesAllocated, 8_000)],
+        reason: "The digest shares its buffer with its source, and a change copies a part of that.",
+    },
+    Exception {
         scenarios: &["cold set"],
         examples: &["SINTERCARD 2 k k LIMIT 2"],
         max_growth: &[(Count::BytesRead, 400_000)],
