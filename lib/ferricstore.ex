@@ -94,7 +94,7 @@ defmodule FerricStore do
           {:error, "ERR value is not an integer or out of range"}
 
   Functions raise only if the call itself is invalid, for example with an unknown store or option.
-  While its supervisor restarts a store, they return `{:error, "ERR the store has been stopped"}`.
+  If a store has stopped or is being restarted, they return `{:error, "ERR the store has been stopped"}`.
 
   ## Databases and multiple stores
 
@@ -138,8 +138,9 @@ defmodule FerricStore do
       iex> FerricStore.incrby("balance", 50, once: "payment:17")
       50
 
-  The id is remembered for an hour, or with `once: {id, seconds}` for up to seven days. Functions
-  that run one command accept it, and so do `transaction/2` and `pipeline/2` with a list.
+  Any term can be an id, as in `once: [id: {:payment, 17}]`. It is remembered for an hour, or with
+  `once: [id: id, ttl: {1, :day}]` for up to seven days. Functions that run one command accept it, and
+  so do `transaction/2` and `pipeline/2` with a list. [Retries](retries.md#elixir-and-http) has the details.
 
   ## Elixir terms
 

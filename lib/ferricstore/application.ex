@@ -25,9 +25,6 @@ defmodule FerricStore.Application do
   end
 
   defp start_children do
-    :ok = FerricStore.Embedded.Flights.prepare()
-    :ok = FerricStore.Embedded.Locks.prepare()
-    :ok = FerricStore.Embedded.Sandbox.prepare()
     serves? = Application.get_env(:ferricstore, :serve, false)
     if serves?, do: preload()
     children = [FerricStore.NativeLog, Tls.Expiry | if(serves?, do: serving(), else: [])]

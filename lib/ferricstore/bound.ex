@@ -2,7 +2,8 @@ defmodule FerricStore.Bound do
   @moduledoc false
   # What the functions of a module with `use FerricStore` add to those that they call.
 
-  alias FerricStore.Embedded.Argument
+  require Logger
+  alias FerricStore.Embedded.{Argument, Transactions}
   alias FerricStore.{Error, Options, Store, Transaction}
 
   @doc "The options of the store: its configuration, and those of the child."
@@ -35,6 +36,33 @@ defmodule FerricStore.Bound do
       {:store, ^store} -> options
       {:store, %Transaction{store: ^store}} -> options
       _other -> raise ArgumentError, "store: must be a transaction of #{inspect(store)}"
+    end
+  end
+
+  @doc """
+  Runs a transaction, and warns once for each function that selects the older form. Ecto's functions
+  take no argument either, but their reads see their writes.
+  """
+  @spec transact(function(), keyword()) :: term()
+  def transact(fun, options) do
+    if is_function(fun, 0) and not Transactions.in_transaction?(Keyword.delete(options, :once)),
+      do: warn_of_older_form(Function.info(fun))
+
+    Transactions.transact(fun, options)
+  end
+
+  defp warn_of_older_form(info) do
+    key = {__MODULE__, info[:module], info[:name]}
+
+    unless :persistent_term.get(key, false) do
+      :persistent_term.put(key, true)
+
+      Logger.warning(
+        "the function of a transaction takes no argument " <>
+          "(#{Exception.format_mfa(info[:module], info[:name], 0)}), so its writes return " <>
+          ":queued, its reads do not see them, and {:error, reason} commits. " <>
+          "Write fn _tx -> ... end instead"
+      )
     end
   end
 

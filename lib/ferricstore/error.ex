@@ -17,7 +17,7 @@ defmodule FerricStore.Error do
   | `:undecodable` | A stored term cannot be decoded |
   | `:locked` | A lock did not become free in time |
   | `:conflict` | A transaction has given up |
-  | `:id_reused` | The id of `once:` belongs to another call |
+  | `:id_reused` | The id of `once:` belongs to another call, or was given in another form |
   | `:cross_slot` | The keys have different slots, in a cluster of several groups |
   | `:timeout` | The `:timeout` has passed, and the call has had no effect |
   | `:out_of_memory` | A memory or data limit is reached |
@@ -69,6 +69,7 @@ defmodule FerricStore.Error do
 
     case {Table.class(message), Table.name(message), known} do
       {:unknown_outcome, _name, _known} -> :unknown_outcome
+      {_class, :turn_overrun, _known} -> :conflict
       {_class, name, _known} when name in [:stopped, :conflict, :id_reused] -> name
       {_class, _name, {reason, _beginnings}} -> reason
       {:unavailable, _name, nil} -> :unavailable

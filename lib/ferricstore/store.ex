@@ -116,7 +116,6 @@ defmodule FerricStore.Store do
       # Supervisors report what they have started, and the options may have a password among them.
       start: {__MODULE__, :start_link, [Resident.conceal(options)]},
       type: :supervisor,
-      # `Names.expected?/1` finds a terminated store by this, whatever its ID.
       modules: [__MODULE__],
       shutdown: Store.Supervisor.shutdown_timeout() + 5_000
     }
@@ -150,8 +149,8 @@ defmodule FerricStore.Store do
   @doc """
   Returns the handle of an open store, for use with `FerricStore.Native`.
 
-  Raises `ArgumentError` if there is no store of this name, and `FerricStore.Error` while it is
-  starting or its supervisor has stopped it.
+  Raises `ArgumentError` if no store of this name has been started, and `FerricStore.Error` if it is
+  starting or has stopped.
   """
   @spec handle(name()) :: Native.store()
   def handle(name) do
@@ -196,11 +195,11 @@ defmodule FerricStore.Store do
 
   @unknown_name "no open FerricStore is called"
 
-  @doc "Same as `entry/1`, but returns `:unavailable` for a store that is expected to open."
+  @doc "Same as `entry/1`, but returns `:unavailable` for a store that is starting or has stopped."
   @spec lookup(name()) :: {Native.store(), pid(), parts()} | :unavailable
   def lookup(name) do
     :persistent_term.get({__MODULE__, name}, nil) || await_joining(name) ||
-      (Names.expected?(name) && :unavailable) ||
+      (Names.started?(name) && :unavailable) ||
       raise ArgumentError, "#{@unknown_name} #{inspect(name)}: has it been started?"
   end
 
@@ -483,7 +482,7 @@ defmodule FerricStore.Store do
       # Tests that share a store would share it, too.
       cache: if(state.sandbox, do: nil, else: HotCache.new(state.cache)),
       clustered: state.clustered,
-      sandbox: if(state.sandbox, do: FerricStore.Embedded.Sandbox.new(state.name)),
+      sandbox: if(state.sandbox, do: state.name),
       telemetry: state.telemetry,
       trust_stored_terms: state.trust_stored_terms
     }

@@ -30,7 +30,7 @@ defmodule FerricStore.Term do
 
   use FerricStore.Embedded.Family, group: "Elixir terms"
   alias FerricStore.{Embedded, Error}
-  alias FerricStore.Embedded.{Argument, Once, Optimistic, Scope, Terms}
+  alias FerricStore.Embedded.{Argument, Once, Optimistic, Terms}
   alias FerricStore.Term.Codec
 
   @type key :: Argument.key()
@@ -167,9 +167,10 @@ defmodule FerricStore.Term do
   The TTL is preserved, unless `:ex`, `:px`, `:exat` or `:pxat` sets a new one. With `once: id`, the
   update takes effect at most once, and a retry returns the first result.
 
-  `fun` runs again if another client writes the key meanwhile. Its own calls to the same store and
-  database are committed with the update, and its writes there return `:queued`. To change several
-  keys, prefer `FerricStore.transaction/2`.
+  An update is a [transaction](`FerricStore.transaction/2`), or a part of the enclosing one. `fun` runs
+  again after a conflict, and its own calls to the same store and database are committed with it.
+  `FerricStore.rollback/2` in `fun` ends the enclosing transaction. Without one, the update writes
+  nothing and returns `{:error, reason}`.
 
       iex> for _ <- 1..2, do: FerricStore.Term.update("seen", [:first], &[:next | &1])
       [[:first], [:next, :first]]
@@ -225,7 +226,6 @@ defmodule FerricStore.Term do
     target |> Embedded.at(&apply_change(&1, key, step, once)) |> Error.untag!()
   end
 
-  # The commit would find the mistake only after it has applied the writes of the function.
   defp check_expiry!([]), do: :ok
 
   defp check_expiry!(expiry) do
@@ -240,10 +240,10 @@ defmodule FerricStore.Term do
   defp apply_change(site, key, step, nil), do: Optimistic.update(site, ["GET", key], step)
 
   defp apply_change(site, key, step, once) do
-    Scope.refuse_in_transaction!("once: on an update")
+    plan = Optimistic.update_plan(site, ["GET", key], step)
     # An error must not be stored as the result.
-    body = fn -> site |> Optimistic.step(["GET", key], step) |> Error.unwrap() end
-    with {:ok, result} <- Once.transaction(site, :queued, once, body, key), do: result
+    plan = %{plan | body: &Error.unwrap(plan.body.(&1))}
+    with {:ok, result} <- Once.transaction(site, once, plan, key), do: result
   end
 
   defp commands(key, {:put, term}, []), do: commands(key, {:put, term}, ["KEEPTTL"])

@@ -7,7 +7,12 @@ defmodule FerricStore.Transaction do
   """
 
   @enforce_keys [:store, :db, :id]
-  defstruct @enforce_keys
+  defstruct @enforce_keys ++ [:level]
 
-  @type t :: %__MODULE__{store: FerricStore.Store.name(), db: non_neg_integer(), id: reference()}
+  @type t :: %__MODULE__{
+          store: FerricStore.Store.name(),
+          db: non_neg_integer(),
+          id: reference(),
+          level: reference()
+        }
 end

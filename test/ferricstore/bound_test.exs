@@ -32,6 +32,37 @@ defmodule FerricStore.BoundTest do
     assert {Shop.publish(65, "x"), Shop.publish(66, "x")} == {0, 1}
   end
 
+  test "a rollback reaches the module's store through another store's transaction" do
+    other = [store: FerricStore.Test.Stores.start_store(data_dir: :memory)]
+    inner = fn tx -> FerricStore.incr("n", store: tx) && Shop.rollback(:no) end
+    outer = fn _tx -> Shop.incr("n") && FerricStore.transaction(inner, other) end
+    assert Shop.transaction(outer) == {:error, :no}
+
+    assert_raise ArgumentError, ~r/no transaction/, fn ->
+      FerricStore.transaction(inner, other)
+    end
+
+    assert {Shop.dbsize(), FerricStore.dbsize(other)} == {0, 0}
+    assert FerricStore.transaction(fn _tx -> Shop.in_transaction?() end, other) == {:ok, false}
+    assert Shop.transaction(&Shop.in_transaction?(store: &1)) == {:ok, true}
+  end
+
+  test "a function without an argument gets one warning if it selects the older form" do
+    Logger.put_module_level(FerricStore.Bound, :warning)
+    on_exit(fn -> Logger.delete_module_level(FerricStore.Bound) end)
+    older = fn -> Shop.incr("n") end
+
+    warnings = fn fun ->
+      length(String.split(ExUnit.CaptureLog.capture_log(fun), "takes no argument")) - 1
+    end
+
+    assert warnings.(fn ->
+             {:ok, {:ok, 1}} = Shop.transaction(fn _ -> Shop.transaction(older) end)
+           end) == 0
+
+    assert warnings.(fn -> for _ <- 1..2, do: {:ok, :queued} = Shop.transaction(older) end) == 1
+  end
+
   test "a missing configuration is named" do
     Application.delete_env(:bound_test, Shop)
     assert_raise ArgumentError, ~r/config :bound_test, /, fn -> Shop.child_spec([]) end

@@ -9,8 +9,9 @@ defmodule FerricStore.CompositionTest do
   # Thousands of waits for the log would take most of the time.
   @options [name: FerricStore, data_dir: :memory, durability: :async]
 
-  # These have tests of their own below: one never returns, and the other covers the whole store.
-  @apart [rollback: 1, export: 2, export: 3, export!: 2, export!: 3]
+  # These have tests of their own: they never return, tell the context, or cover the whole store.
+  @apart [rollback: 1, rollback: 2, in_transaction?: 0, in_transaction?: 1] ++
+           [export: 2, export: 3, export!: 2, export!: 3]
 
   setup_all do
     {:ok, store} = FerricStore.start_link(@options)
@@ -167,6 +168,21 @@ defmodule FerricStore.CompositionTest do
       assert FerricStore.transaction(fn -> FerricStore.pipeline(rollback) end) == {:error, :no}
       nested = fn -> FerricStore.transaction(rollback) end
       assert FerricStore.transaction(nested) == {:ok, {:error, :no}}
+    end
+  end
+
+  test "on a stopped store, every function gives the same error", %{calls: calls} do
+    :ok = stop_supervised(FerricStore)
+
+    for call <- calls, not (call.label =~ ~r"^(start_link|child_spec|p?unsubscribe)") do
+      result =
+        try do
+          call.run.()
+        rescue
+          error in FerricStore.Error -> {:error, error.message}
+        end
+
+      assert {call.label, FerricStore.Error.Table.name(result)} == {call.label, :stopped}
     end
   end
 

@@ -45,6 +45,76 @@ defmodule FerricStore.OnceTest do
       end
     end
 
+    test "takes any term as an id", %{at: at} do
+      long = String.duplicate("x", 300)
+      ids = [{:pay, 1}, {:pay, 2}, {"pay", 1}, 1, "1", 1.0, :a, "a", ["a"], %{a: 1}, "", long]
+      ids = ids ++ [{long, 1}, {long, 2}, FerricStore.Term.encode({:pay, 1}), false]
+
+      for _attempt <- 1..2 do
+        counts = for id <- ids, do: FerricStore.incr("n", [once: [id: id, ttl: {1, :day}]] ++ at)
+        assert counts == Enum.to_list(1..length(ids))
+      end
+
+      for once <- [[id: nil], [ttl: 5], [id: 1, tll: 5], {:pay, "order"}],
+          do: assert_raise(ArgumentError, fn -> FerricStore.incr("n", [once: once] ++ at) end)
+    end
+
+    test "refuses another term that has the same id in the short form", %{at: at} do
+      calls = [
+        &FerricStore.incr("n", &1),
+        &FerricStore.transaction(fn tx -> FerricStore.incr("n", store: tx) end, &1),
+        &FerricStore.pipeline([~w(INCR n)], &1),
+        &FerricStore.pipeline([~w(INCR n)], [atomic: true] ++ &1),
+        &FerricStore.blpop("empty", 0.001, &1)
+      ]
+
+      for {call, n} <- Enum.with_index(calls),
+          {first, other} <- [{{n, 4101}, {n, 4102}}, {["#{n}", "23"], ["#{n}2", "3"]}] do
+        assert call.([once: first] ++ at) == call.([once: first] ++ at)
+        assert call.([once: other] ++ at) == @other
+      end
+
+      assert FerricStore.get("n", at) == "8"
+    end
+
+    test "finds what release 0.5 has stored for a short form", %{at: at} do
+      1 = FerricStore.incr("n", [once: "command"] ++ at)
+      assert FerricStore.incr("n", [once: {"command", 600}] ++ at) == 1
+      {:ok, :first} = FerricStore.transaction(fn _tx -> :first end, [once: "ab"] ++ at)
+
+      assert FerricStore.transaction(fn _tx -> :second end, [once: ["a", "b"]] ++ at) ==
+               {:ok, :first}
+    end
+
+    test "inside a transaction uses its id only if that commits", %{at: at} do
+      calls = [
+        &FerricStore.incr("n", &1),
+        &FerricStore.transaction(fn tx -> FerricStore.incr("n", store: tx) end, &1),
+        &FerricStore.pipeline([~w(INCR n)], &1),
+        &FerricStore.Term.get_and_update("u", fn _ -> {FerricStore.incr("n", at), 1} end, &1)
+      ]
+
+      for {call, id} <- Enum.with_index(calls) do
+        twice = &[call.(store: &1, once: id), call.(store: &1, once: id)]
+        assert {:error, [first, first]} = FerricStore.transaction(&{:error, twice.(&1)}, at)
+        assert FerricStore.transaction(twice, at) == {:ok, [first, first]}
+        assert call.([once: id] ++ at) == first
+        assert FerricStore.get("n", at) == "#{id + 1}"
+      end
+    end
+
+    test "inside a transaction notices an attempt that has committed meanwhile", %{at: at} do
+      pay =
+        &FerricStore.transaction(fn tx -> FerricStore.incr(&1, store: tx) end, [once: 1] ++ at)
+
+      body = fn _tx ->
+        tap(pay.("mine"), fn _ -> await(Task.async(fn -> pay.("theirs") end)) end)
+      end
+
+      assert FerricStore.transaction(body, at) == {:ok, {:ok, 1}}
+      assert FerricStore.keys("*", at) == ["theirs"]
+    end
+
     test "lets a blocking pop wait, and end at its timeout", %{at: at} do
       assert FerricStore.blpop("q", 0.001, [once: "empty"] ++ at) == nil
       pop = Task.async(fn -> FerricStore.blpop("q", :infinity, [once: "job"] ++ at) end)

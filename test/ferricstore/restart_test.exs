@@ -70,7 +70,26 @@ defmodule FerricStore.RestartTest do
     assert_reply(connect(Server.port(server)), ["GET", "kept"], bulk("1"))
 
     :ok = Supervisor.stop(supervisor)
-    assert_raise ArgumentError, fn -> FerricStore.get("kept", store: store) end
+    assert FerricStore.get("kept", store: store) == @stopped
+  end
+
+  test "locks and fetch work in a VM that starts only a store" do
+    options = %{
+      connection: :standard_io,
+      args: [~c"-pa" | :code.get_path()],
+      wait_boot: max_wait()
+    }
+
+    {:ok, vm, _name} = :peer.start_link(options)
+
+    code = """
+    {:ok, _} = Application.ensure_all_started(:logger)
+    {:ok, _store} = FerricStore.start_link(data_dir: :memory)
+    FerricStore.lock("migration", fn -> FerricStore.fetch("key", nil, fn -> :done end) end)
+    """
+
+    assert {{:ok, :done}, _binding} = :peer.call(vm, Code, :eval_string, [code], max_wait())
+    :peer.stop(vm)
   end
 
   test "a store is running again after its server alone has been restarted", context do
@@ -146,7 +165,7 @@ defmodule FerricStore.RestartTest do
   # Anything that it raises, and any exit, fails the test through the task's link.
   defp repeat(call, done) do
     with {:error, message} <- call.(),
-         do: assert(message =~ ~r/has been stopped|store is closed|LOCKED/)
+         do: assert(message =~ ~r/has been stopped|LOCKED/)
 
     if :counters.get(done, 1) == 0, do: repeat(call, done)
   end

@@ -165,7 +165,7 @@ defmodule FerricStore.TransactionTest do
   end
 
   test "a command whose effect could not be undone fails the transaction", %{at: at} do
-    for command <- [~w(CONFIG SET timeout 5), ~w(FUNCTION FLUSH), ~w(ONCE id 5 INCR n)] do
+    for command <- [~w(CONFIG SET timeout 5), ~w(FUNCTION FLUSH), ~w(ONCE id 5)] do
       assert {:error, message} = FerricStore.transaction(&FerricStore.command(&1, command), at)
       assert message =~ "cannot be part of this transaction"
     end

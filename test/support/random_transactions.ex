@@ -1,7 +1,8 @@
 defmodule FerricStore.Test.RandomTransactions do
   @moduledoc """
   Runs random commands as transactions in database 1, and one by one in database 2. Returns the first
-  difference in a reply or in the data, or else how many transactions ended in which way.
+  difference in a reply or in the data, or else how many transactions ended in which way. Between its
+  commands, a transaction runs others and rolls them back.
   """
 
   @reads %{
@@ -13,6 +14,8 @@ defmodule FerricStore.Test.RandomTransactions do
     "z" => ~w(ZRANGE 0 -1 WITHSCORES),
     "x" => ~w(XRANGE - +)
   }
+
+  @infallible ~w(DEL MSET COPY FLUSHDB)
 
   def compare(store, seed, count) do
     :rand.seed(:exsss, seed)
@@ -44,7 +47,7 @@ defmodule FerricStore.Test.RandomTransactions do
 
   defp transact(commands, ending, options) do
     body = fn tx ->
-      Process.put(:replies, until_error(commands, store: tx))
+      Process.put(:replies, until_error(commands, [store: tx], fn -> undo_some(tx) end))
       if ending == :raise, do: raise("no")
       if ending == :rollback, do: {:error, :rollback}, else: :commit
     end
@@ -54,13 +57,29 @@ defmodule FerricStore.Test.RandomTransactions do
     RuntimeError -> {:error, :raise}
   end
 
-  defp until_error([], _options), do: []
+  defp until_error(commands, options, between \\ fn -> nil end)
+  defp until_error([], _options, _between), do: []
 
-  defp until_error([command | rest], options) do
+  defp until_error([command | rest], options, between) do
+    between.()
+
     case FerricStore.command(command, options) do
       {:error, _message} = error -> [error]
-      reply -> [reply | until_error(rest, options)]
+      reply -> [reply | until_error(rest, options, between)]
     end
+  end
+
+  # A script's protected call keeps an error from failing the enclosing transaction.
+  defp undo_some(tx) do
+    commands = for _ <- 1..Enum.random(0..3)//1, do: command(Enum.random(1..9_000_000))
+    script = "redis.pcall(unpack(ARGV)) return 1"
+    protected = &if(hd(&1) in @infallible, do: &1, else: ["EVAL", script, 0 | &1])
+
+    undone = fn tx ->
+      {:error, Enum.each(commands, &FerricStore.command!(protected.(&1), store: tx))}
+    end
+
+    {:error, :ok} = FerricStore.transaction(undone, store: tx)
   end
 
   defp restore(saved, options) do

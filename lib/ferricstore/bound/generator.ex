@@ -9,7 +9,7 @@ defmodule FerricStore.Bound.Generator do
   @tagging %{
     {"fetch", 3} => {Terms, :read_through},
     {"fetch", 4} => {Terms, :read_through},
-    {"transaction", 2} => {Transactions, :transact},
+    {"transaction", 2} => {Bound, :transact},
     {"pipeline", 2} => {Transactions, :pipe}
   }
 

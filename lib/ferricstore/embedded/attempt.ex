@@ -3,37 +3,53 @@ defmodule FerricStore.Embedded.Attempt do
   One run of a transaction's function: what it has read and written so far, and what becomes of its
   next command.
 
-  Writes always wait for the commit. In the mode `:previewed`, the store says at once what each
-  command replies after the earlier ones (native/executor/src/execution/preview.rs). In the mode
-  `:queued`, writes return `:queued`, and reads do not see them.
+  Writes always wait for the commit. The mode decides what the function sees until then:
+
+    * `:previewed` - the store says at once what each command replies after the earlier ones
+      (native/executor/src/execution/preview.rs), and any error fails the attempt
+    * `:updating` - the same for the function of an update, which may also handle a failed read, and
+      run a command that cannot be previewed
+    * `:queued` - writes return `:queued`, and reads do not see them
   """
 
   alias FerricStore.Embedded.{CommandKind, Scope, Session}
   alias FerricStore.Error.Table
   alias FerricStore.{Native, Transaction}
 
-  @type mode :: :previewed | :queued
+  @type mode :: :previewed | :updating | :queued
   @type command :: [binary(), ...]
   @type error :: {:error, String.t()}
 
+  @typedoc "The step that has last written a key, or the term that it is known to store."
+  @type write :: pos_integer() | {:ok, term()}
+
   @typedoc """
-  `queue` has the commands for the commit and the remembered terms, last first, and `writes` counts
-  those that the store has previewed. After a `failure`, the attempt cannot commit.
+  `queue` has the commands for the commit, last first, and `writes` counts those that the store has
+  previewed. `flushed` is the last step that has written all keys. `lists?` is set by a read of keys
+  that it does not name. After a `failure`, the attempt cannot commit.
   """
   @type t :: %{
           id: reference(),
           mode: mode(),
-          queue: [command() | {binary(), term()}],
+          steps: non_neg_integer(),
+          queue: [command()],
           writes: non_neg_integer(),
+          written: %{binary() => write()},
+          flushed: pos_integer() | nil,
           keys: [binary()],
+          lists?: boolean(),
           failure: error() | :conflict | nil
         }
+
+  # Reads that may use other keys than they name.
+  @indirect ~w(EVAL_RO EVALSHA_RO FCALL_RO SORT_RO)
 
   @doc "Begins an attempt that watches `keys` already."
   @spec begin(Scope.site(), mode(), [binary()]) :: :ok
   def begin(site, mode, keys) do
-    attempt = %{id: make_ref(), mode: mode, queue: [], writes: 0, keys: keys, failure: nil}
-    Process.put(key(site), attempt)
+    writes = %{queue: [], writes: 0, written: %{}, flushed: nil}
+    attempt = %{id: make_ref(), mode: mode, steps: 0, keys: keys, lists?: false, failure: nil}
+    Process.put(key(site), Map.merge(attempt, writes))
     :ok
   end
 
@@ -48,47 +64,88 @@ defmodule FerricStore.Embedded.Attempt do
   @doc "Discards the writes since `get/1` has returned `earlier`."
   @spec rewind(Scope.site(), t()) :: :ok
   def rewind(site, earlier),
-    do: change(site, &%{&1 | queue: earlier.queue, writes: earlier.writes})
+    do: change(site, &Map.merge(&1, Map.take(earlier, [:queue, :writes, :written, :flushed])))
 
-  @doc "Returns the value that stands for the attempt."
-  @spec transaction(Scope.site()) :: Transaction.t()
-  def transaction(site) do
-    case get(site) do
-      %{mode: :previewed, id: id} ->
-        %Transaction{store: site.store, db: site.db, id: id}
+  @doc "Runs `fun` in the mode `:previewed`. Raises if writes are queued, and says that `what` cannot be."
+  @spec previewed(Scope.site(), String.t(), (() -> result)) :: result when result: term()
+  def previewed(site, what, fun) do
+    %{mode: mode} = get(site)
 
-      _queued ->
-        raise ArgumentError,
-              "a transaction whose function takes an argument cannot be nested in an update, or " <>
-                "in a transaction whose function takes none"
+    if mode == :queued do
+      raise ArgumentError,
+            "#{what} cannot be used inside a transaction whose function takes no argument"
+    end
+
+    try do
+      change(site, &%{&1 | mode: :previewed})
+      fun.()
+    after
+      change(site, &%{&1 | mode: mode})
     end
   end
 
-  @doc "Raises unless this is the calling process's current attempt."
+  @doc "Saves the preview of the attempt's last write if it is the only one, and so atomic anyway."
+  @spec expect_last_write(Scope.site()) :: :ok
+  def expect_last_write(site),
+    do: change(site, &if(&1.queue == [], do: %{&1 | mode: :queued}, else: &1))
+
+  @doc "Returns the value that stands for a level of the attempt."
+  @spec transaction(Scope.site(), reference()) :: Transaction.t()
+  def transaction(site, level),
+    do: %Transaction{store: site.store, db: site.db, id: get(site).id, level: level}
+
+  @doc "Whether this is the calling process's current attempt."
+  @spec open?(Transaction.t()) :: boolean()
+  def open?(%Transaction{id: id} = transaction), do: match?(%{id: ^id}, get(transaction))
+
+  @doc "Raises unless `open?/1`."
   @spec check_open!(Transaction.t()) :: :ok
-  def check_open!(%Transaction{id: id} = transaction) do
-    unless match?(%{id: ^id}, get(transaction)),
+  def check_open!(transaction) do
+    unless open?(transaction),
       do: raise(ArgumentError, "the transaction has ended, or belongs to another process")
 
     :ok
   end
 
-  @doc "Adds a command to the commit, or records the term that the last one stores at a key."
-  @spec enqueue(Scope.site(), command() | {binary(), term()}) :: :queued
-  def enqueue(site, entry) do
-    change(site, &%{&1 | queue: [entry | &1.queue]})
+  @doc "Adds a command to the commit, without a preview."
+  @spec enqueue(Scope.site(), command()) :: :queued
+  def enqueue(site, [name | _arguments] = command) do
+    change(site, fn attempt ->
+      attempt = %{attempt | queue: [command | attempt.queue]}
+
+      if String.upcase(name, :ascii) in ~w(FLUSHDB FLUSHALL SWAPDB) do
+        %{attempt | written: %{}, flushed: attempt.steps}
+      else
+        written = Map.new(Native.command_keys(command), &{&1, attempt.steps})
+        %{attempt | written: Map.merge(attempt.written, written)}
+      end
+    end)
+
     :queued
   end
 
+  @doc "Records the term that the last write stores at a key."
+  @spec remember(Scope.site(), binary(), term()) :: :ok
+  def remember(site, key, term),
+    do: change(site, &%{&1 | written: Map.put(&1.written, key, {:ok, term})})
+
+  @doc "The attempt's last write that may have changed a key."
+  @spec last_write(t(), binary()) :: write() | nil
+  def last_write(attempt, key), do: Map.get(attempt.written, key, attempt.flushed)
+
+  @doc "Counts keys as used. The first of them chooses the attempt's group."
+  @spec note_keys(Scope.site(), [binary()]) :: :ok
+  def note_keys(site, keys), do: change(site, &%{&1 | keys: keys ++ &1.keys})
+
   @doc """
   Watches keys once it is this session's turn on them. It claims a turn of `claim_ms`, or with 0 only
-  if other transactions have claimed one. During an exclusive turn, all writes of the keys wait.
+  if other transactions have claimed one. See `FERRICSTORE.WATCH` for `exclusive`.
   """
-  @spec watch(Session.place(), [binary()], non_neg_integer(), boolean()) :: :ok | error()
-  def watch(_place, [], _claim_ms, _exclusive?), do: :ok
+  @spec watch(Session.place(), [binary()], non_neg_integer(), 0..2) :: :ok | error()
+  def watch(_place, [], _claim_ms, _exclusive), do: :ok
 
-  def watch(place, keys, claim_ms, exclusive?) do
-    turn = [Integer.to_string(claim_ms), if(exclusive?, do: "1", else: "0")]
+  def watch(place, keys, claim_ms, exclusive) do
+    turn = [Integer.to_string(claim_ms), Integer.to_string(exclusive)]
 
     # A leader of release 0.4 or earlier has no turns.
     with {:error, "ERR unknown command" <> _} <-
@@ -99,14 +156,27 @@ defmodule FerricStore.Embedded.Attempt do
   @doc "Takes a command of the transaction's function, and returns its reply."
   @spec take(Scope.site(), Session.place(), command()) :: term()
   def take(site, place, command) do
+    change(site, &%{&1 | steps: &1.steps + 1})
     attempt = get(site)
 
     case {attempt.failure || CommandKind.of(place, command), attempt.mode} do
-      {:conflict, _mode} -> restart(site)
-      {{:error, _message} = error, _mode} -> fail(site, error)
-      {:query, :previewed} -> fail(site, Scope.reply(place, command))
-      {kind, :previewed} -> preview(site, place, command, kind)
-      {kind, :queued} -> read_or_queue(site, place, command, kind)
+      {:conflict, _mode} ->
+        restart(site)
+
+      {{:error, _message} = error, _mode} ->
+        fail(site, error)
+
+      {:query, :previewed} ->
+        fail(site, Scope.reply(place, command))
+
+      {:query, _mode} ->
+        query(site, place, command)
+
+      {kind, :queued} ->
+        read_or_queue(site, place, command, kind)
+
+      {kind, mode} ->
+        settle(site, place, command, {kind, mode}, preview(site, place, command, kind))
     end
   end
 
@@ -120,46 +190,70 @@ defmodule FerricStore.Embedded.Attempt do
   end
 
   defp preview(site, place, command, kind) do
-    note_keys(site, command)
+    named = Native.command_keys(command)
+    note_keys(site, named)
     %{keys: keys, writes: writes} = get(site)
     request = ["FERRICSTORE.PREVIEW", List.first(keys, ""), Integer.to_string(writes) | command]
+    outcome = Scope.reply(place, request)
 
-    case Scope.reply(place, request) do
-      [reply, writes] ->
-        change(site, &%{&1 | writes: writes})
-        if kind != :read, do: enqueue(site, command)
-        # Only a key may choose the transaction's group.
-        if keys == [] and writes == 0, do: call(place, ["UNWATCH"])
-        fail(site, reply)
+    with [_reply, writes] <- outcome do
+      lists? = kind == :read and unnamed_keys?(command, named)
+      change(site, &%{&1 | writes: writes, lists?: &1.lists? or lists?})
+    end
 
-      nil ->
+    # Only a key may choose the transaction's group.
+    with %{keys: [], writes: 0, lists?: lists?} <- get(site),
+         true <- Session.cached?(place) and (not lists? or Scope.sharded?(site)),
+         do: call(place, ["UNWATCH"])
+
+    outcome
+  end
+
+  defp unnamed_keys?([name | _arguments], named),
+    do: named == [] or String.upcase(name, :ascii) in @indirect
+
+  defp settle(_site, _place, _command, {:read, :updating}, [reply, _writes]), do: reply
+
+  defp settle(site, _place, command, {kind, _mode}, [reply, _writes]) do
+    if kind != :read, do: enqueue(site, command)
+    fail(site, reply)
+  end
+
+  defp settle(site, _place, _command, _kind, nil), do: restart(site)
+
+  # A preview has no effect, so its outcome is never in doubt.
+  defp settle(site, place, command, {kind, mode}, {:error, message} = error) do
+    case Table.name(error) do
+      name when name in [:leader_changed, :deposed] ->
         restart(site)
 
-      {:error, "ERR unknown command 'FERRICSTORE.PREVIEW'" <> _} ->
-        fail(
-          site,
-          {:error, "ERR this form of transaction needs a leader of release 0.5 or later"}
-        )
+      :stopped_in_doubt ->
+        fail(site, Session.stopped())
 
-      # A preview has no effect, so its outcome is never in doubt.
-      error ->
-        case Table.name(error) do
-          name when name in [:leader_changed, :deposed] ->
-            restart(site)
+      :sync_timeout ->
+        fail(site, Table.error(:command_timeout))
 
-          :stopped_in_doubt ->
-            fail(site, Session.stopped())
+      :log_failed ->
+        fail(site, {:error, "MISCONF the reply depends on a write that cannot be synced"})
 
-          :sync_timeout ->
-            fail(site, Table.error(:command_timeout))
-
-          :log_failed ->
-            fail(site, {:error, "MISCONF the reply depends on a write that cannot be synced"})
-
-          _other ->
-            fail(site, error)
-        end
+      _other ->
+        if mode == :updating and Table.class(message) == :refused,
+          do: run_without_preview(site, place, command, kind),
+          else: fail(site, explain(error))
     end
+  end
+
+  defp explain({:error, "ERR unknown command 'FERRICSTORE.PREVIEW'" <> _}),
+    do: {:error, "ERR this form of transaction needs a leader of release 0.5 or later"}
+
+  defp explain(error), do: error
+
+  # Updates also work under a leader of release 0.4 or earlier, which has no previews.
+  defp run_without_preview(site, place, command, :read), do: read(site, place, command)
+
+  defp run_without_preview(site, place, command, kind) do
+    change(site, &%{&1 | mode: :queued})
+    read_or_queue(site, place, command, kind)
   end
 
   # The function must not go on with what it has read, which may be a state that never existed.
@@ -174,12 +268,25 @@ defmodule FerricStore.Embedded.Attempt do
   defp read_or_queue(site, place, command, :script),
     do: with(:ok <- fail(site, check_script(place, command)), do: enqueue(site, command))
 
+  # Only a preview makes the commit validate keys that a read does not name.
   defp read_or_queue(site, place, command, :read) do
-    with :ok <- fail(site, watch(place, note_keys(site, command), 0, false)),
-         do: read_or_queue(site, place, command, :query)
+    case unnamed_keys?(command, Native.command_keys(command)) and
+           preview(site, place, command, :read) do
+      [reply, _writes] -> reply
+      {:error, "TIMEOUT" <> _} = error -> settle(site, place, command, {:read, :queued}, error)
+      _named_or_refused -> read(site, place, command)
+    end
   end
 
-  defp read_or_queue(site, place, command, :query) do
+  defp read(site, place, command) do
+    keys = Native.command_keys(command)
+    note_keys(site, keys)
+
+    with :ok <- if(keys == [], do: :ok, else: fail(site, call(place, ["WATCH" | keys]))),
+         do: query(site, place, command)
+  end
+
+  defp query(site, place, command) do
     with {:error, "TIMEOUT" <> _} = error <- Scope.reply(place, command), do: fail(site, error)
   end
 
@@ -196,12 +303,6 @@ defmodule FerricStore.Embedded.Attempt do
       {outcome, _name, _rest} ->
         outcome
     end
-  end
-
-  defp note_keys(site, command) do
-    keys = Native.command_keys(command)
-    change(site, &%{&1 | keys: keys ++ &1.keys})
-    keys
   end
 
   defp fail(site, reply) do

@@ -17,15 +17,6 @@ defmodule FerricStore.Embedded.Flights do
 
   @waiting Module.concat(__MODULE__, Waiting)
 
-  @doc "Makes the tables, which live as long as the calling process: that of the application, so that no store takes them along."
-  @spec prepare() :: :ok
-  def prepare do
-    options = [:named_table, :public, write_concurrency: true]
-    :ets.new(__MODULE__, [:set | options])
-    :ets.new(@waiting, [:bag | options])
-    :ok
-  end
-
   @doc "Makes the calling process the one that computes, or waits for the one that does."
   @spec enter(term()) :: {:ok, flight()} | outcome() | :timeout
   def enter(id) do

@@ -4,11 +4,11 @@ defmodule FerricStore.Embedded.Locks do
 
   A lock is a key with a TTL and a value that is unique to its holder, which is also how Redis
   clients lock. Only the monitoring is local: each holder has a guard process, which deletes the key
-  when the holder is done or dies. Guards belong to this application, so they outlive the holder's,
+  when the holder is done or dies. Guards belong to no application, so they outlive the holder's,
   and a store waits for them before it closes.
   """
 
-  alias FerricStore.Embedded.{Deadline, Optimistic, Scope, Session}
+  alias FerricStore.Embedded.{Deadline, LockQueue, Optimistic, Scope, Session, Tables}
   alias FerricStore.{Error, Store, Telemetry}
 
   @type error :: {:error, String.t()}
@@ -19,23 +19,13 @@ defmodule FerricStore.Embedded.Locks do
   # A sorted set whose one score is the database's last fencing token.
   @counter "ferricstore:fencing-token"
 
-  # Milliseconds between two attempts, at most.
-  @longest_pause 50
-
-  @doc "Creates the table of guards, which lives as long as the calling process."
-  @spec prepare() :: :ok
-  def prepare do
-    :ets.new(__MODULE__, [:set, :named_table, :public, write_concurrency: true])
-    :ets.insert(__MODULE__, {:group_leader, nil, Process.group_leader()})
-    :ok
-  end
+  # Milliseconds between a guard's attempts to reach a store that is unavailable.
+  @pause 50
 
   @doc "Releases the locks on a store that is about to close, unless their holders may go on."
   @spec release_abandoned(Store.name()) :: :ok
   def release_abandoned(store) do
-    entries = if :ets.whereis(__MODULE__) == :undefined, do: [], else: :ets.tab2list(__MODULE__)
-
-    for({guard, ^store} <- entries, do: ask(guard, :closing))
+    for({guard, ^store} <- :ets.tab2list(__MODULE__), do: ask(guard, :closing))
     |> Enum.each(&Session.await(&1, :infinity))
   end
 
@@ -53,8 +43,8 @@ defmodule FerricStore.Embedded.Locks do
   @spec acquire(Scope.site(), binary(), :fenced | :plain | :renewed, integer(), timeout()) ::
           {:ok, t()} | error()
   def acquire(site, key, kind, ttl, wait) do
-    until = if wait != :infinity, do: now() + wait
-    poll(fn -> try_once(site, key, kind, ttl) end, until, 1)
+    LockQueue.wait(site, key, wait, fn -> try_once(site, key, kind, ttl) end) ||
+      {:error, "LOCKED somebody else has the lock"}
   end
 
   @doc "Releases a lock. If the store is unavailable, its guard keeps trying in the background."
@@ -74,20 +64,6 @@ defmodule FerricStore.Embedded.Locks do
       ^value -> {true, [command]}
       _other -> {false, []}
     end)
-  end
-
-  defp poll(try_once, until, range) do
-    with nil <- try_once.() do
-      case Deadline.limit(if until, do: max(until - now(), 0), else: :infinity) do
-        0 ->
-          {:error, "LOCKED somebody else has the lock"}
-
-        left ->
-          # A random pause keeps the waiters from all trying at once.
-          Process.sleep(min(:rand.uniform(range), left))
-          poll(try_once, until, min(2 * range, @longest_pause))
-      end
-    end
   end
 
   # The token is drawn while the key is watched, so tokens are in the order of their holders.
@@ -114,7 +90,7 @@ defmodule FerricStore.Embedded.Locks do
   defp take(site, place, key, value, {_kind, ttl} = lease) do
     holder = self()
     lock = %{guard: spawn(fn -> guard(holder, site, key, value, lease) end), value: value}
-    Process.group_leader(lock.guard, :ets.lookup_element(__MODULE__, :group_leader, 3))
+    Tables.detach(lock.guard)
     :ets.insert(__MODULE__, {lock.guard, site.store})
     set = ["SET", key, value, "PX", Integer.to_string(ttl)]
 
@@ -152,7 +128,7 @@ defmodule FerricStore.Embedded.Locks do
   defp value(site, place, :fenced) do
     # With several groups, the counter may be in another log than the lock. It then needs a commit
     # of its own, and a session that does not watch the lock's group.
-    if site.parts.clustered and length(FerricStore.Cluster.Groups.list()) > 1 do
+    if Scope.sharded?(site) do
       with {:ok, other} <- Scope.place(site, :shared),
            do: draw_token(other, &{Session.reply(&1, &2), 0})
     else
@@ -183,12 +159,19 @@ defmodule FerricStore.Embedded.Locks do
     gone? = hold(fn -> abandoned?(holder, site) end, delete, renew, interval)
 
     # The store may be restarting. After one more TTL, the lock is left to expire.
-    unless gone? do
-      retry = fn -> tap(delete.() || nil, fn _ -> answer_closing() end) end
-      poll(retry, now() + ttl, @longest_pause)
-    end
+    unless gone?, do: keep_deleting(delete, now() + ttl)
   after
     :ets.delete(__MODULE__, self())
+  end
+
+  defp keep_deleting(delete, until) do
+    gone? = delete.()
+    answer_closing()
+
+    unless gone? or now() >= until do
+      Process.sleep(@pause)
+      keep_deleting(delete, until)
+    end
   end
 
   defp answer_closing do

@@ -3,55 +3,58 @@ defmodule FerricStore.Embedded.Once do
   Expresses the `:once` option, and HTTP's `Idempotency-Key`, with the `ONCE` command.
   """
 
-  alias FerricStore.Embedded.{Argument, Attempt, Optimistic, Sandbox, Scope, Terms}
-  alias FerricStore.Interval
+  alias FerricStore.Embedded.{Attempt, OnceId, Optimistic, Sandbox, Scope, Terms}
+  alias FerricStore.Error.Table
 
-  @typedoc "An id, or an id and for how many seconds it is remembered."
-  @type option :: Argument.t() | {Argument.t(), pos_integer() | Interval.t()}
-
-  @typedoc "An id and its seconds, as arguments of `ONCE`."
-  @type t :: {id :: binary(), seconds :: binary()}
-
+  @type option :: OnceId.option()
+  @type t :: OnceId.t()
   @type command :: [binary(), ...]
-
-  @default_seconds 3600
 
   # What a transaction writes depends on what it has read, so its commands cannot identify it.
   @transaction "FerricStore.transaction/2"
 
-  @doc "Returns an id with its seconds."
-  @spec new(option()) :: t()
-  def new({id, seconds}),
-    do: {Argument.to_binary(id), Argument.to_binary(Interval.to(seconds, :second))}
+  @doc """
+  Calls `fun` with the id of an option. If the store refuses its qualifier, calls it again without
+  that, because an earlier release may have stored the id or may be the leader.
+  """
+  @spec with_id(Scope.site(), option(), (t() -> result)) :: result when result: term()
+  def with_id(site, option, fun) do
+    {id, seconds, qualifier} = OnceId.parse(option)
+    # In a sandbox, each test has ids of its own.
+    lease = Sandbox.lease(site.parts.sandbox, site.database)
+    id = if lease, do: digest([lease, id]), else: id
+    outcome = fun.({id, seconds, qualifier})
 
-  def new(id), do: new({id, @default_seconds})
-
-  @doc "Same as `new/1`, but in a sandbox each test has ids of its own."
-  @spec new(option(), Scope.site()) :: t()
-  def new(option, site) do
-    {id, seconds} = new(option)
-
-    case Sandbox.lease(site.parts.sandbox, site.database) do
-      nil -> {id, seconds}
-      lease -> {digest([lease, id]), seconds}
-    end
+    if qualifier != "" and qualifier_refused?(outcome) and not Scope.transaction?(site),
+      do: fun.({id, seconds, ""}),
+      else: outcome
   end
+
+  defp qualifier_refused?({:error, message}) do
+    Table.name(message) == :id_reused or
+      String.starts_with?(message, ["ERR the seconds of ONCE", "EXECABORT"])
+  end
+
+  defp qualifier_refused?(_outcome), do: false
 
   @doc "Returns the command that runs `command` once."
   @spec wrap(t(), command()) :: command()
-  def wrap({id, seconds}, command), do: ["ONCE", id, seconds | command]
+  def wrap(once, command), do: mark(once) ++ command
 
   @doc "Returns the first command of a transaction that is to run once."
   @spec mark(t()) :: command()
-  def mark({id, seconds}), do: ["ONCE", id, seconds]
+  def mark({id, seconds, ""}), do: ["ONCE", id, seconds]
+  def mark({id, seconds, qualifier}), do: ["ONCE", id, seconds <> "/" <> qualifier]
 
   @doc "Same as `mark/1`, for a transaction that is identified by `request`, not by its commands."
   @spec mark(t(), binary()) :: command()
-  def mark(once, request), do: mark(once) ++ ["FOR", request]
+  def mark({id, seconds, qualifier}, request),
+    do: ["ONCE", id, seconds, "FOR", request <> qualifier]
 
   @doc "Returns the command that looks up the replies of such a transaction."
   @spec lookup(t(), binary()) :: command()
-  def lookup({id, _seconds}, request), do: ["FERRICSTORE.ONCE", "GET", id, request]
+  def lookup({id, _seconds, qualifier}, request),
+    do: ["FERRICSTORE.ONCE", "GET", id, request <> qualifier]
 
   @doc """
   Returns the command that precedes a pipeline. It fails if the id has been used for another
@@ -62,7 +65,7 @@ defmodule FerricStore.Embedded.Once do
 
   @doc "Returns the id of a pipeline's command, so that a retry runs those that are left."
   @spec step(t(), non_neg_integer()) :: t()
-  def step({id, seconds}, index), do: {digest([id, index]), seconds}
+  def step({id, seconds, _qualifier}, index), do: {digest([id, index]), seconds, ""}
 
   @doc "Hashes nested lists of binaries and small terms, with the same result on every node."
   @spec digest(term()) :: binary()
@@ -70,40 +73,86 @@ defmodule FerricStore.Embedded.Once do
 
   @doc "Runs a command that has the `:once` option."
   @spec run(Scope.site(), option(), command()) :: term()
-  def run(site, option, command), do: Scope.run(site, wrap(new(option, site), command))
+  def run(site, option, command), do: with_id(site, option, &Scope.run(site, wrap(&1, command)))
 
   @doc """
-  Same as `FerricStore.Embedded.Optimistic.run/3`, but a retry returns the first result. An update
+  Same as `FerricStore.Embedded.Optimistic.run/2`, but a retry returns the first result. An update
   gives its `key`, which then identifies the request and chooses the group.
   """
-  @spec transaction(Scope.site(), Attempt.mode(), option(), (() -> term()), binary() | nil) ::
-          term()
-  def transaction(site, mode, option, fun, key \\ nil) do
-    once = new(option, site)
+  @spec transaction(Scope.site(), option(), Optimistic.plan(), binary() | nil) ::
+          Optimistic.outcome()
+  def transaction(site, option, plan, key \\ nil) do
+    with_id(site, option, fn once ->
+      if Scope.transaction?(site),
+        do: Attempt.previewed(site, "once:", fn -> nested(site, once, plan, key) end),
+        else: outermost(site, once, plan, key)
+    end)
+  end
 
-    marked = fn ->
+  defp outermost(site, once, plan, key) do
+    body = fn level ->
       Attempt.enqueue(site, identified(&mark/2, once, key))
-      tap(fun.(), &Attempt.enqueue(site, ["ECHO", Terms.encode(&1)]))
+      with_result(plan, level, &Attempt.enqueue(site, ["ECHO", &1]))
     end
 
-    with nil <- stored(site, once, key) do
-      # A concurrent attempt may have committed first, or have caused this one's rollback.
-      case Optimistic.run(site, mode, marked) do
-        {:error, _message} = error -> error
-        outcome -> stored(site, once, key) || outcome
+    # The replies are those of a concurrent attempt if that has committed first.
+    committed = fn {result, bytes}, replies ->
+      if List.last(replies) == bytes, do: {:ok, result}, else: result(site, replies)
+    end
+
+    unless_stored(site, identified(&lookup/2, once, key), fn ->
+      Optimistic.run(site, Map.merge(plan, %{body: body, committed: committed}))
+    end)
+  end
+
+  # The lookup is a step of the enclosing transaction, whose commit therefore repeats it.
+  defp nested(site, {id, _seconds, _qualifier} = once, plan, key) do
+    lookup = mark(once, request(key)) ++ ["KEY", key || id, "RESULT"]
+    Attempt.note_keys(site, [key || id])
+    body = fn level -> with_result(plan, level, &Scope.run(site, lookup ++ [&1])) end
+
+    unless_stored(site, lookup, fn ->
+      with {:ok, {result, _bytes}} <- Optimistic.run(site, %{plan | body: body}),
+           do: {:ok, result}
+    end)
+  end
+
+  defp with_result(plan, level, store) do
+    result = plan.body.(level)
+    {result, tap(Terms.encode(result), store)}
+  end
+
+  # A concurrent attempt may have committed meanwhile, and so have made this one give up.
+  defp unless_stored(site, lookup, run) do
+    stored = fn -> result(site, Scope.run(site, lookup)) end
+
+    with nil <- stored.() do
+      try do
+        run.()
+      catch
+        :error, reason ->
+          with other when not is_tuple(other) or elem(other, 0) != :ok <- stored.(),
+               do: :erlang.raise(:error, reason, __STACKTRACE__)
+      else
+        {:returned, _rollback} = outcome -> stored.() || outcome
+        {:error, message} = error -> if(Table.class(message) == :refused, do: stored.()) || error
+        {:ok, result} -> {:ok, result}
       end
     end
   end
 
-  defp identified(command, once, nil), do: command.(once, @transaction)
-  defp identified(command, once, key), do: command.(once, digest(key)) ++ ["KEY", key]
+  defp identified(command, once, nil), do: command.(once, request(nil))
+  defp identified(command, once, key), do: command.(once, request(key)) ++ ["KEY", key]
 
-  defp stored(site, once, key) do
-    with replies when is_list(replies) <- Scope.run(site, identified(&lookup/2, once, key)),
-         do:
-           Enum.find(replies, &match?({:error, _}, &1)) ||
-             Terms.decode(List.last(replies), store: site.store)
+  defp request(nil), do: @transaction
+  defp request(key), do: digest(key)
+
+  defp result(site, replies) when is_list(replies) do
+    Enum.find(replies, &match?({:error, _}, &1)) ||
+      Terms.decode(List.last(replies), store: site.store)
   end
+
+  defp result(_site, nothing_or_error), do: nothing_or_error
 
   defp frame(bytes) when is_binary(bytes), do: [<<?$, byte_size(bytes)::64>>, bytes]
   defp frame(list) when is_list(list), do: [<<?*, length(list)::64>> | Enum.map(list, &frame/1)]

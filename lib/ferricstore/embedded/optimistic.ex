@@ -7,9 +7,8 @@ defmodule FerricStore.Embedded.Optimistic do
   conflict, a transaction waits for its turn on its keys, in a queue that all nodes share.
   """
 
-  alias FerricStore.Embedded.{Attempt, Deadline, Scope, Session}
-  alias FerricStore.Error.Table
-  alias FerricStore.{Error, Native}
+  alias FerricStore.Embedded.{Attempt, Contention, Deadline, Levels, Scope, Session}
+  alias FerricStore.Error
 
   @type error :: {:error, String.t()}
   @type command :: [binary(), ...]
@@ -17,52 +16,62 @@ defmodule FerricStore.Embedded.Optimistic do
   @typedoc "Given the reply to a read, returns a result and the commands that are to follow it."
   @type decide :: (term() -> {result :: term(), [command()]})
 
-  @attempts 100
+  @typedoc """
+  A transaction's function, which gets the ID of its level. `keys` are those that it is going to
+  write. `committed` makes the outcome from its result and the replies of its commit.
+  """
+  @type plan :: %{
+          required(:mode) => Attempt.mode(),
+          required(:body) => (reference() -> term()),
+          optional(:keys) => [binary()],
+          optional(:committed) => (term(), [term()] -> {:ok, term()} | error())
+        }
+
+  @typedoc "The error of a rollback is tagged `:returned`."
+  @type outcome :: {:ok, term()} | {:returned, {:error, term()}} | error()
 
   @scripted ~w(EVAL EVALSHA EVAL_RO EVALSHA_RO FCALL FCALL_RO FUNCTION SCRIPT)
 
-  # After so many conflicts, other writes wait for a transaction. Its own writes have results, so it
-  # could otherwise never add to a busy queue. If that does not help, they should not wait any more.
-  @exclusive_after 2..9
+  @doc "Runs a transaction. Inside another one, a rollback undoes only its own writes."
+  @spec run(Scope.site(), plan()) :: outcome()
+  def run(site, plan) do
+    cond do
+      not Scope.transaction?(site) ->
+        retry(site, plan, Contention.new(Map.get(plan, :keys, [])))
 
-  # The range of the random pause before an attempt doubles up to this.
-  @longest_pause_ms 128
+      plan.mode == :previewed ->
+        what = "a transaction whose function takes an argument"
+        Attempt.previewed(site, what, fn -> savepoint(site, plan) end)
 
-  @doc """
-  Runs `fun` as a transaction. Inside another one, a rollback undoes only its own writes. The error
-  of a rollback is tagged `:returned`.
-  """
-  @spec run(Scope.site(), Attempt.mode(), (() -> result)) ::
-          {:ok, result} | {:returned, {:error, term()}} | error()
-        when result: term()
-  def run(site, mode, fun) do
-    if Scope.transaction?(site),
-      do: savepoint(site, fun),
-      else: retry(site, mode, fun, %{conflicts: 0, keys: [], claim_ms: 0})
+      true ->
+        savepoint(site, plan)
+    end
   end
-
-  @doc "Aborts the innermost transaction."
-  @spec rollback(term()) :: no_return()
-  def rollback(reason), do: throw({__MODULE__, reason})
 
   @doc """
   Reads a key and atomically runs the commands that `decide` derives from the reply, as part of the
   enclosing transaction if there is one.
   """
   @spec update(Scope.site(), command(), decide()) :: term() | error()
-  def update(site, read, decide) do
-    with {:ok, result} <- run(site, :queued, fn -> step(site, read, decide) end), do: result
-  end
+  def update(site, read, decide),
+    do: with({:ok, result} <- run(site, update_plan(site, read, decide)), do: result)
 
-  @doc "Same as `update/3`, for a caller that has opened the transaction."
-  @spec step(Scope.site(), command(), decide()) :: term() | error()
-  def step(site, [_name, key] = read, decide) do
-    if last_write(site, key), do: refuse_own_write!(key)
+  @doc "The transaction of `update/3`."
+  @spec update_plan(Scope.site(), command(), decide()) :: plan()
+  def update_plan(site, [_name, key] = read, decide) do
+    outermost? = not Scope.transaction?(site)
 
-    with reply when not is_tuple(reply) <- Scope.run(site, read) do
-      {result, commands} = decide.(reply)
-      commands |> Enum.map(&Scope.run(site, &1)) |> Enum.find(result, &match?({:error, _}, &1))
+    body = fn _level ->
+      if unseen_write(site, key), do: refuse_own_write!(key)
+
+      with reply when not is_tuple(reply) <- Scope.run(site, read) do
+        {result, commands} = decide.(reply)
+        if outermost? and match?([_only], commands), do: Attempt.expect_last_write(site)
+        commands |> Enum.map(&Scope.run(site, &1)) |> Enum.find(result, &match?({:error, _}, &1))
+      end
     end
+
+    %{mode: :updating, body: body, keys: [key]}
   end
 
   @doc "Raises because the result of a call would depend on a queued write of `key`."
@@ -72,27 +81,13 @@ defmodule FerricStore.Embedded.Optimistic do
           "this transaction has already written #{inspect(key)}, and cannot read its own writes"
   end
 
-  @doc """
-  The enclosing transaction's last write of `key` that its reads do not see: a term that has been
-  recorded, another command that may change it, or nothing.
-  """
-  @spec last_write(Scope.site(), binary()) :: {:ok, term()} | :unknown | nil
-  def last_write(site, key) do
-    unseen =
-      case Attempt.get(site) do
-        %{mode: :queued, queue: queue} -> queue
-        _none_or_previewed -> []
-      end
-
-    Enum.find_value(unseen, fn
-      {remembered, term} ->
-        if remembered == key, do: {:ok, term}
-
-      [name | arguments] = command ->
-        if String.upcase(name, :ascii) in ~w(FLUSHDB FLUSHALL SWAPDB) or
-             (key in arguments and key in Native.command_keys(command)),
-           do: :unknown
-    end)
+  @doc "The enclosing transaction's last write of `key`, if its reads do not see that."
+  @spec unseen_write(Scope.site(), binary()) :: Attempt.write() | nil
+  def unseen_write(site, key) do
+    case Attempt.get(site) do
+      %{mode: :queued} = attempt -> Attempt.last_write(attempt, key)
+      _none_or_previewed -> nil
+    end
   end
 
   @doc """
@@ -153,81 +148,91 @@ defmodule FerricStore.Embedded.Optimistic do
       else: :ok
   end
 
-  defp savepoint(site, fun) do
+  defp savepoint(site, plan) do
     earlier = Attempt.get(site)
 
     try do
-      {:ok, fun.()}
+      Levels.run(site, if(plan.mode == :updating, do: :update, else: :transaction), plan.body)
     catch
       kind, reason ->
         Attempt.rewind(site, earlier)
+        :erlang.raise(kind, reason, __STACKTRACE__)
+    else
+      {:ok, result} ->
+        {:ok, result}
 
-        case {kind, reason} do
-          {:throw, {__MODULE__, reason}} -> {:returned, {:error, reason}}
-          _other -> :erlang.raise(kind, reason, __STACKTRACE__)
-        end
+      {:rollback, reason} ->
+        Attempt.rewind(site, earlier)
+        {:returned, {:error, reason}}
     end
   end
 
-  defp retry(_site, _mode, _fun, %{conflicts: @attempts}), do: Table.error(:conflict)
+  defp retry(site, plan, contention) do
+    levels = Levels.all()
 
-  defp retry(site, mode, fun, earlier) do
     with {:ok, place} <- Scope.place(site, :shared),
-         began_ms = System.monotonic_time(:millisecond),
-         {:conflict, keys} <- attempt(site, place, mode, fun, earlier) do
-      claim_ms = 2 * (System.monotonic_time(:millisecond) - began_ms) + 1
-      # A pause may avoid the writes of other clients.
-      range = min(2 ** earlier.conflicts, @longest_pause_ms)
-      Process.sleep(Deadline.limit(:rand.uniform(range) - 1))
-      next = %{conflicts: earlier.conflicts + 1, keys: Enum.uniq(keys), claim_ms: claim_ms}
-      if Deadline.passed?(), do: timed_out(), else: retry(site, mode, fun, next)
+         {:conflict, attempt, ran_ms} <- attempt(site, place, plan, contention),
+         # A rollback of an enclosing transaction may have rested on what this attempt has read.
+         :ok <- Levels.restore(levels),
+         {:ok, contention} <- Contention.after_conflict(contention, attempt, ran_ms) do
+      if Deadline.passed?(), do: timed_out(), else: retry(site, plan, contention)
     end
   end
 
-  defp attempt(site, place, mode, fun, earlier) do
-    exclusive? = mode == :previewed and earlier.conflicts in @exclusive_after
-
-    with :ok <- Attempt.watch(place, earlier.keys, earlier.claim_ms, exclusive?) do
-      Attempt.begin(site, mode, earlier.keys)
+  defp attempt(site, place, plan, contention) do
+    with :ok <- Contention.await_turn(place, contention) do
+      began_ms = System.monotonic_time(:millisecond)
+      Attempt.begin(site, plan.mode, contention.keys)
 
       outcome =
         try do
-          Scope.intercept(site, &Attempt.take(site, place, &1), fn -> savepoint(site, fun) end)
+          Scope.intercept(site, &Attempt.take(site, place, &1), fn -> savepoint(site, plan) end)
         catch
           kind, reason -> {:raised, kind, reason, __STACKTRACE__}
         end
 
-      conclude(site, place, Attempt.finish(site), outcome)
+      attempt = Attempt.finish(site)
+
+      with :conflict <- conclude(site, place, plan, attempt, outcome) do
+        # How the attempt began decides about its turn.
+        {:conflict, %{attempt | mode: plan.mode}, System.monotonic_time(:millisecond) - began_ms}
+      end
     end
   after
     if Session.cached?(place), do: call(place, ["UNWATCH"])
   end
 
-  defp conclude(site, place, %{failure: nil} = attempt, {:ok, result}) do
-    with nil <- if(Deadline.passed?(), do: conclude(site, place, attempt, timed_out())),
-         {:ok, _place} <- Scope.place(site, :shared) do
-      case commit(place, attempt.queue |> Enum.filter(&is_list/1) |> Enum.reverse()) do
-        nil -> {:conflict, attempt.keys}
-        {:error, _message} = error -> error
-        replies -> Enum.find(replies, {:ok, result}, &match?({:error, _message}, &1))
-      end
+  defp conclude(site, place, plan, %{failure: nil} = attempt, {:ok, result}) do
+    with nil <- if(Deadline.passed?(), do: conclude(site, place, plan, attempt, timed_out())),
+         {:ok, _place} <- Scope.place(site, :shared),
+         :ok <- if(plan.mode == :queued, do: yield_to_turns(place, attempt), else: :ok),
+         replies when is_list(replies) <- commit(place, Enum.reverse(attempt.queue)) || :conflict,
+         nil <- Enum.find(replies, &match?({:error, _message}, &1)) do
+      if committed = plan[:committed], do: committed.(result, replies), else: {:ok, result}
     end
   end
 
-  # A function that gives up may have done so because it read a state that never existed. Asking the
-  # leader also ends the turn there.
-  defp conclude(site, place, attempt, outcome) do
+  # A function that gives up may have done so because it read a state that never existed, unless
+  # each of its previews has checked all earlier reads. Asking the leader also ends the turn there.
+  defp conclude(site, place, _plan, attempt, outcome) do
     broken? = Session.cached?(place) and watches(site, place) == :broken
 
     case {outcome, attempt.failure} do
-      {_outcome, :conflict} -> {:conflict, attempt.keys}
+      {_outcome, :conflict} -> :conflict
+      _other when broken? and attempt.lists? -> :conflict
       {{:ok, _result}, failure} -> failure
-      _other when broken? and attempt.mode == :queued -> {:conflict, attempt.keys}
+      _other when broken? and attempt.mode == :queued -> :conflict
       {{:raised, kind, reason, stack}, _failure} -> :erlang.raise(kind, reason, stack)
       {{:returned, failure}, failure} -> failure
       {{:returned, {:error, %Error{message: text}}}, {:error, text}} -> {:error, text}
       {outcome, _failure} -> outcome
     end
+  end
+
+  # Queued writes have had no preview, which would have done this.
+  defp yield_to_turns(place, attempt) do
+    keys = attempt.keys |> Enum.filter(&is_map_key(attempt.written, &1)) |> Enum.uniq()
+    Attempt.watch(place, keys, 0, 0)
   end
 
   defp timed_out,

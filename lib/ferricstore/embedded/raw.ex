@@ -118,7 +118,7 @@ defmodule FerricStore.Embedded.Raw do
         {:stateful, upper}
 
       "CLIENT" when rest != [] ->
-        classify_client(upcase(hd(rest)))
+        classify_client(upcase(hd(rest)), tl(rest))
 
       # It would also apply to the process's later calls of other functions.
       "FERRICSTORE.GROUP" when rest != [] ->
@@ -131,9 +131,16 @@ defmodule FerricStore.Embedded.Raw do
     end
   end
 
-  defp classify_client("REPLY"), do: {:error, "ERR CLIENT REPLY is for connections"}
-  defp classify_client(name) when name in @client_settings, do: {:stateful, "CLIENT " <> name}
-  defp classify_client(_name), do: :stateless
+  defp classify_client("REPLY", _rest), do: {:error, "ERR CLIENT REPLY is for connections"}
+
+  # Nothing would pass the invalidations on to the application.
+  defp classify_client("TRACKING", [state | _options]) when state in ~w(on On oN ON),
+    do: {:error, "ERR CLIENT TRACKING needs a connection"}
+
+  defp classify_client(name, _rest) when name in @client_settings,
+    do: {:stateful, "CLIENT " <> name}
+
+  defp classify_client(_name, _rest), do: :stateless
 
   defp upcase(name), do: String.upcase(name, :ascii)
 end

@@ -2,7 +2,7 @@ defmodule FerricStore.Embedded.Sandbox do
   @moduledoc """
   Databases of a store that tests have for themselves; see `FerricStore.Sandbox`.
 
-  The checkouts are in a table of the application, so they outlast a restart of the store. It has an
+  The checkouts are in one of `FerricStore.Embedded.Tables`, so they outlast a restart of the store. It has an
   entry `{{store, database}, pid, lease}` for the last checkout of each database, and an entry
   `{{store, pid}, database}` for each test that has not checked in. The latter stays when the test
   exits, so that its remaining processes are recognised. An entry
@@ -20,22 +20,6 @@ defmodule FerricStore.Embedded.Sandbox do
 
   # How many generations of parents are searched for a test.
   @generations 32
-
-  @doc "Creates the table unless it exists. It lives as long as the calling process."
-  @spec prepare() :: :ok
-  def prepare do
-    :ets.new(__MODULE__, [:set, :named_table, :public, read_concurrency: true])
-    :ok
-  rescue
-    ArgumentError -> :ok
-  end
-
-  @doc "A store's sandbox. Under `mix test --no-start`, the first store has to create the table."
-  @spec new(FerricStore.Store.name()) :: t()
-  def new(store) do
-    :ok = prepare()
-    store
-  end
 
   @doc """
   The database that the calling process uses when it names this one. Database 0 stands for its

@@ -147,6 +147,10 @@ defmodule FerricStore.Embedded.Scope do
     :ok
   end
 
+  @doc "Whether the site's keys are spread over several groups."
+  @spec sharded?(site()) :: boolean()
+  def sharded?(site), do: site.parts.clustered and length(FerricStore.Cluster.Groups.list()) > 1
+
   @doc "The calling process's session at a site, unless the store has stopped since."
   @spec place(site(), Session.kind()) :: {:ok, Session.place()} | {:error, String.t()}
   def place(%{store: store, handle: handle} = site, kind) do

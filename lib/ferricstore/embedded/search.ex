@@ -97,8 +97,8 @@ defmodule FerricStore.Embedded.Search do
       iex> FerricStore.search("points", query, params: [origin: {:vector, [0, 0]}], return: [:distance])
       %{total: 1, documents: [%{key: "a", fields: %{"distance" => "25"}}]}
 
-  Inside `transaction/2`, a query runs at once. It neither sees the queued writes nor watches its
-  documents.
+  Inside `transaction/2`, the commit repeats the query, and the function runs again if its result has
+  changed.
 
   ## Options
 

@@ -9,8 +9,8 @@ defmodule FerricStore.Embedded.Terms do
 
   use FerricStore.Embedded.Family, group: "Elixir terms"
   alias FerricStore.{Embedded, Error, HotCache, Store, Telemetry}
-  alias FerricStore.Embedded.{Argument, Attempt, Deadline, Flights, Locks, Optimistic, Scope}
-  alias FerricStore.Embedded.{Session, Strings}
+  alias FerricStore.Embedded.{Argument, Attempt, Deadline, Flights, LockQueue, Locks, Optimistic}
+  alias FerricStore.Embedded.{Scope, Session, Strings}
 
   @type key :: Argument.key()
   @type error :: Embedded.error()
@@ -22,8 +22,6 @@ defmodule FerricStore.Embedded.Terms do
   # others wait for so many milliseconds, which is longer than a failover.
   @computing "ferricstore:computing:"
   @computing_ttl 5_000
-  # Milliseconds between two looks at a key that another node computes, at most.
-  @longest_pause 50
   @still_computing {:error, "TIMEOUT another process is still computing this key"}
 
   @marked 131
@@ -246,8 +244,8 @@ defmodule FerricStore.Embedded.Terms do
   # What an earlier fetch in the enclosing transaction has computed, if anything.
   defp queued(key, options) do
     if Scope.transaction?() do
-      last = Embedded.at(target(options), &Optimistic.last_write(&1, key))
-      with :unknown <- last, do: Optimistic.refuse_own_write!(key)
+      last = Embedded.at(target(options), &Optimistic.unseen_write(&1, key))
+      if is_integer(last), do: Optimistic.refuse_own_write!(key), else: last
     end
   end
 
@@ -260,19 +258,25 @@ defmodule FerricStore.Embedded.Terms do
     end
   end
 
-  # The transaction has watched the key since it found it missing. A write that the function has
-  # queued for the key is newer than what this call has seen.
+  # The transaction has watched the key since it found it missing. A write of the key by the
+  # function is newer than what this call has seen.
   defp compute_in_transaction(request) do
+    last_write = &Attempt.last_write(Attempt.get(&1), request.key)
+    before = Embedded.at(request.target, last_write)
     result = request.fun.()
 
     Embedded.at(request.target, fn site ->
-      if request.keep?.(result) && Optimistic.last_write(site, request.key) == nil do
-        Scope.run(site, set(request, result))
-        Attempt.enqueue(site, {request.key, result})
+      keep? = request.keep?.(result) && last_write.(site) === before
+
+      case keep? && Scope.run(site, set(request, result)) do
+        {:error, _message} = error ->
+          error
+
+        reply ->
+          if reply == :queued, do: Attempt.remember(site, request.key, result)
+          {:returned, result}
       end
     end)
-
-    {:returned, result}
   end
 
   # Waits until there is a result, or it is this process's turn to compute one.
@@ -310,7 +314,7 @@ defmodule FerricStore.Embedded.Terms do
   defp compute_for_cluster(site, flight, request) do
     timeout = request.target[:timeout] || :infinity
 
-    with {:ok, lock} <- Deadline.within(timeout, fn -> claim(site, request, 1) end) do
+    with {:ok, lock} <- Deadline.within(timeout, fn -> claim(site, request) end) do
       try do
         compute(site, flight, request)
       after
@@ -320,16 +324,16 @@ defmodule FerricStore.Embedded.Terms do
   end
 
   # Waits until the key has a value, or no other node computes one.
-  defp claim(site, %{key: key} = request, pause) do
+  defp claim(site, %{key: key} = request) do
+    LockQueue.wait(site, @computing <> key, :infinity, fn ->
+      with :error <- stored(Scope.run(site, ["GET", key]), request), do: try_to_claim(site, key)
+    end) || @still_computing
+  end
+
+  defp try_to_claim(site, key) do
     case Locks.acquire(site, @computing <> key, :renewed, @computing_ttl, 0) do
       {:error, "LOCKED" <> _} ->
-        Process.sleep(Deadline.limit(pause))
-
-        with :error <- stored(Scope.run(site, ["GET", key]), request) do
-          if Deadline.passed?(),
-            do: @still_computing,
-            else: claim(site, request, min(2 * pause, @longest_pause))
-        end
+        nil
 
       # The lock only saves work, and a result that is not kept needs no space.
       {:error, message} = error ->

@@ -5,7 +5,7 @@ defmodule FerricStore.Embedded.Transactions do
   """
 
   use FerricStore.Embedded.Family, group: "Transactions and pipelines"
-  alias FerricStore.Embedded.{Argument, Attempt, Once, Optimistic, Raw, Scope}
+  alias FerricStore.Embedded.{Argument, Attempt, Levels, Once, Optimistic, Raw, Scope}
   alias FerricStore.{Embedded, Error, Telemetry, Transaction}
 
   @type error :: Embedded.error()
@@ -30,14 +30,17 @@ defmodule FerricStore.Embedded.Transactions do
       iex> FerricStore.mget(["ada", "grace"])
       ["30", "75"]
 
-  Nothing is written if `fun` raises, returns `{:error, reason}` or calls `rollback/1`. The same
+  Nothing is written if `fun` raises, returns `{:error, reason}` or calls `rollback/2`. The same
   holds if one of its commands fails, and the transaction then returns that error.
 
   If another client changes a key that it has used, `fun` is stopped at its next call and runs again,
   so it should have no side effects. Transactions that conflict take turns, also across nodes. If
   ordinary writes keep beating one, they wait for its next attempts, for at most a second each. After
-  100 attempts, or when the `:timeout` has passed, the transaction returns an error. Reads that name
-  no key, such as `keys/2` and `dbsize/1`, cause no retry.
+  100 attempts, or when the `:timeout` has passed, the transaction returns an error.
+
+  Reads that name no key count too. `keys/2`, `scan/2`, `dbsize/1` and `randomkey/1` conflict when a
+  key that matches their pattern is created or deleted, and `search/3` when its result has changed by
+  the commit. The commit of such a transaction makes all other writes wait.
 
   A call in `fun` that names the same store and database is part of the transaction too, so helper
   functions need not be given it. Calls to other stores or databases, and calls of other processes,
@@ -56,18 +59,20 @@ defmodule FerricStore.Embedded.Transactions do
       {:ok, ["1", nil]}
 
   With `once: id`, the transaction commits at most once. A retry does not call `fun`, and returns
-  the result of the attempt that committed, which is stored as a term of at most 1 MiB.
+  the result of the attempt that committed, which is stored as a term of at most 1 MiB. Inside another
+  transaction, the id is used only if that one commits.
 
   ## A function without an argument
 
   This older form behaves like `WATCH` and `MULTI` in Redis. Its calls use the transaction's database
-  without naming it, and cannot use another.
+  without naming it, and cannot use another. A module with `use FerricStore` logs a warning about it.
 
     * Reads run at once, and do not see the transaction's writes.
     * Writes, scripts and `publish/3` return `:queued`, which is truthy.
     * `cas/4`, `rate_limit/4`, `extend_lock/4`, `fetch/3` and `FerricStore.Term.update/4` return
       their usual results, but raise on a key that the transaction has otherwise written.
-    * Only a raise or `rollback/1` discards the writes. If a command fails at the commit, the
+    * `once:` raises on a nested transaction, update or pipeline.
+    * Only a raise or `rollback/2` discards the writes. If a command fails at the commit, the
       transaction returns its error, but the other commands are applied.
 
   For example:
@@ -82,7 +87,7 @@ defmodule FerricStore.Embedded.Transactions do
 
   @doc """
   Same as `transaction/2`, but raises `FerricStore.Error` if the store returns an error. After
-  `rollback/1` it still returns `{:error, reason}`.
+  `rollback/2` it still returns `{:error, reason}`.
   """
   @spec transaction!((Transaction.t() -> result) | (() -> result), Embedded.target()) ::
           {:ok, result} | {:error, term()}
@@ -93,35 +98,29 @@ defmodule FerricStore.Embedded.Transactions do
   @doc false
   @spec transact(function(), keyword()) :: term()
   def transact(fun, options) when is_function(fun, 0) or is_function(fun, 1) do
-    {once, target} = pop_once(options)
+    {once, target} = Keyword.pop(options, :once)
 
     Embedded.at(target, fn site ->
-      {mode, body} = body(site, fun)
+      plan = plan(site, fun)
 
       run = fn ->
-        if once == nil,
-          do: Optimistic.run(site, mode, body),
-          else: Once.transaction(site, mode, once, body)
+        if once == nil, do: Optimistic.run(site, plan), else: Once.transaction(site, once, plan)
       end
 
       if Scope.transaction?(site), do: run.(), else: Telemetry.batch(site, :transaction, run)
     end)
   end
 
-  defp body(site, fun) when is_function(fun, 0), do: {:queued, fn -> Scope.tie(site, fun) end}
+  defp plan(site, fun) when is_function(fun, 0),
+    do: %{mode: :queued, body: fn _level -> Scope.tie(site, fun) end}
 
-  defp body(site, fun) do
-    body = fn ->
-      with {:error, reason} <- fun.(Attempt.transaction(site)), do: Optimistic.rollback(reason)
+  defp plan(site, fun) do
+    body = fn level ->
+      with {:error, reason} <- fun.(Attempt.transaction(site, level)),
+           do: Levels.rollback(reason, &(&1.id == level))
     end
 
-    {:previewed, body}
-  end
-
-  defp pop_once(options) do
-    {once, target} = Keyword.pop(options, :once)
-    if once != nil, do: Scope.refuse_in_transaction!("once: on a transaction or pipeline")
-    {once, target}
+    %{mode: :previewed, body: body}
   end
 
   @doc """
@@ -135,11 +134,37 @@ defmodule FerricStore.Embedded.Transactions do
       {:error, :changed_my_mind}
       iex> FerricStore.get("a")
       nil
+
+  With `store: tx` it aborts that transaction, and with a store's name or `:db` the innermost one
+  there. Updates and other transactions in between are aborted with it. Raises if there is no such
+  transaction.
   """
-  @spec rollback(term()) :: no_return()
-  def rollback(reason) do
-    unless Scope.transaction?(), do: raise(ArgumentError, "there is no transaction to roll back")
-    Optimistic.rollback(reason)
+  @spec rollback(term(), store: FerricStore.Store.name() | Transaction.t(), db: non_neg_integer()) ::
+          no_return()
+  def rollback(reason, options \\ []) do
+    named =
+      Enum.map(Keyword.validate!(options, [:store, :db]), fn
+        {:store, %Transaction{level: level}} -> {:id, level}
+        other -> other
+      end)
+
+    Levels.rollback(reason, &Enum.all?(named, fn {field, value} -> &1[field] == value end))
+  end
+
+  @doc """
+  Whether the calling process's calls with these options are part of a transaction or an update.
+
+      iex> FerricStore.in_transaction?()
+      false
+      iex> FerricStore.transaction(fn _tx -> FerricStore.in_transaction?() end)
+      {:ok, true}
+  """
+  @spec in_transaction?(Embedded.target()) :: boolean()
+  def in_transaction?(options \\ []) do
+    case options[:store] do
+      %Transaction{} = transaction -> Attempt.open?(transaction)
+      _name -> Scope.transaction?(Embedded.place(options))
+    end
   end
 
   @doc """
@@ -185,12 +210,12 @@ defmodule FerricStore.Embedded.Transactions do
 
   def pipe(commands, options) when is_list(commands) do
     {atomic?, target} = Keyword.pop(options, :atomic, false)
-    {once, target} = pop_once(target)
+    {once, target} = Keyword.pop(target, :once)
     commands = Enum.map(commands, &Embedded.binaries/1)
 
     Embedded.at(target, fn site ->
       cond do
-        once != nil -> pipe_once(site, Once.new(once, site), commands, atomic?)
+        once != nil -> Once.with_id(site, once, &pipe_once(site, &1, commands, atomic?))
         atomic? -> together(site, commands)
         true -> batch(site, fn -> Raw.run_all(site, commands) end)
       end
@@ -200,11 +225,20 @@ defmodule FerricStore.Embedded.Transactions do
   def pipe(fun, options) when is_function(fun, 0),
     do: Embedded.at(options, &batch(&1, fn -> {:returned, fun.()} end))
 
-  defp pipe_once(site, once, commands, true = _atomic?) do
-    with [:ok | replies] <- together(site, [Once.mark(once) | commands]), do: replies
+  defp pipe_once(site, once, commands, atomic?) do
+    cond do
+      Scope.transaction?(site) ->
+        Attempt.previewed(site, "once:", fn -> each_once(site, once, commands) end)
+
+      atomic? ->
+        with [:ok | replies] <- together(site, [Once.mark(once) | commands]), do: replies
+
+      true ->
+        each_once(site, once, commands)
+    end
   end
 
-  defp pipe_once(site, once, commands, _atomic?) do
+  defp each_once(site, once, commands) do
     batch(site, fn ->
       with claimed when is_binary(claimed) <- Scope.run(site, Once.claim(once, commands)) do
         Scope.run_all(site, Enum.with_index(commands, &Once.wrap(Once.step(once, &2), &1)))

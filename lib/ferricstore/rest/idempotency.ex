@@ -5,7 +5,7 @@ defmodule FerricStore.REST.Idempotency do
   """
 
   alias FerricStore.Cluster
-  alias FerricStore.Embedded.{Once, Session}
+  alias FerricStore.Embedded.{Once, OnceId, Session}
   alias FerricStore.REST.{Results, Runner}
 
   @doc "Returns the id and lifetime that a request's headers give it, or `nil` if it has none."
@@ -15,8 +15,8 @@ defmodule FerricStore.REST.Idempotency do
     id = with [_all, bare] <- Regex.run(~r/\A"(.*)"\z/s, key) || key, do: bare
 
     case headers do
-      %{"idempotency-seconds" => seconds} -> {:ok, Once.new({id, seconds})}
-      _default -> {:ok, Once.new(id)}
+      %{"idempotency-seconds" => seconds} -> {:ok, OnceId.of_text(id, seconds)}
+      _default -> {:ok, OnceId.of_text(id, nil)}
     end
   end
 

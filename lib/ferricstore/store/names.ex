@@ -1,15 +1,12 @@
 defmodule FerricStore.Store.Names do
   @moduledoc false
-  # Finds the processes of a store by its name, and tells a store that is about to come back from
-  # one that does not exist.
+  # Finds the processes of a store by its name, and tells a store that has stopped from one that
+  # has never been started.
 
   alias FerricStore.Store
 
   @typedoc "The module that a process of the store runs."
   @type role :: Store | Store.Messenger | Store.Audit
-
-  # A supervisor that does not answer in this time is busy starting or stopping its children.
-  @answer_timeout_ms 1_000
 
   @doc "The name of the store's top process. A `:via` or `:global` name is registered as it is."
   @spec supervisor(Store.name()) :: GenServer.name()
@@ -45,27 +42,9 @@ defmodule FerricStore.Store.Names do
     if pid && Process.alive?(pid), do: pid
   end
 
-  @doc """
-  Whether a store that is not open is expected to open: it is starting, or its supervisor is
-  restarting it or keeps it as a terminated child.
-  """
-  @spec expected?(Store.name()) :: boolean()
-  def expected?(store) do
-    parent = parent(store)
-    parent != nil and (whereis(store, Store) != nil or lists_store?(parent, store))
-  end
-
-  defp lists_store?(parent, store) do
-    match?({:supervisor, _module, _arity}, :proc_lib.translate_initial_call(parent)) and
-      (Enum.any?(GenServer.call(parent, :which_children, @answer_timeout_ms), &stopped_store?/1) or
-         whereis(store, Store) != nil)
-  catch
-    :exit, _busy_or_gone -> Process.alive?(parent)
-  end
-
-  # The supervisor may not have noticed yet that its child is dead.
-  defp stopped_store?({_id, child, _type, modules}),
-    do: modules == [Store] and not (is_pid(child) and Process.alive?(child))
+  @doc "Whether a store of this name has ever been started in this VM."
+  @spec started?(Store.name()) :: boolean()
+  def started?(store), do: :persistent_term.get({__MODULE__, store, :parent}, nil) != nil
 
   @doc """
   Waits for processes that have outlived a killed supervisor. They are shutting down, and still hold

@@ -14,7 +14,7 @@ defmodule FerricStore.Store.Supervisor do
   This process has the store's name, so a second start returns `{:error, {:already_started, pid}}`.
   """
 
-  alias FerricStore.Embedded.Locks
+  alias FerricStore.Embedded.{Locks, Tables}
   alias FerricStore.Store
   alias FerricStore.Store.{Audit, BeforeClose, Messenger, Names}
 
@@ -43,6 +43,7 @@ defmodule FerricStore.Store.Supervisor do
   def init({%{name: name, audit: audit} = state, parent}) do
     # For a cluster node, the supervisor that matters is the application's.
     if parent != Process.whereis(FerricStore.Cluster.Member), do: Names.put_parent(name, parent)
+    :ok = Tables.prepare()
     Names.await_exits([Store.whereis(name), Messenger.of(name)])
 
     children = [

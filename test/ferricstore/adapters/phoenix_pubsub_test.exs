@@ -22,7 +22,7 @@ defmodule FerricStore.PhoenixPubSubTest do
 
   test "a broadcast returns an error while the store is down", context do
     stop_supervised!(context.store)
-    assert {:error, "no open FerricStore" <> _} = context.broadcast.(:lost)
+    assert {:error, "ERR the store has been stopped" <> _} = context.broadcast.(:lost)
   end
 
   test "a broadcast is refused in a transaction, which could repeat it", context do

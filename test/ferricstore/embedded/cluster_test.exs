@@ -33,6 +33,75 @@ defmodule FerricStore.Embedded.ClusterTest do
     :ok = api(follower, :flushall, [])
   end
 
+  test "random nesting does what its model says, on a leader and a follower", %{nodes: nodes} do
+    [leader, follower, _] = roles(nodes)
+
+    for node <- [leader, follower] do
+      :ok = api(node, :flushall, [])
+      :ok = api(node, :command, [~w(FERRICSTORE.ONCE FLUSH)])
+      arguments = [FerricStore, ExUnit.configuration()[:seed], 120]
+      assert %{ok: _, raised: _} = call(node, FerricStore.Test.RandomNesting, :compare, arguments)
+    end
+
+    :ok = api(leader, :flushall, [])
+  end
+
+  test "a follower's transaction with once: that times out has not committed", %{nodes: nodes} do
+    [_leader, follower, _] = roles(nodes)
+
+    code = """
+    for n <- 1..100, key = "timed:\#{n}" do
+      pay = &FerricStore.incr(key, store: &1)
+      result = FerricStore.transaction(pay, once: key, timeout: rem(n, 20))
+      {FerricStore.Error.exception(with({:ok, 1} <- result, do: {:ok, "OK"}) |> elem(1)).reason, FerricStore.del(key)}
+    end
+    """
+
+    assert Enum.uniq(run(follower, code)) -- [timeout: 0, other: 1] == []
+  end
+
+  test "a follower's searches and listings are validated by the leader", %{nodes: nodes} do
+    [leader | _] = roles(nodes)
+    :ok = api(leader, :create_index, ["mails", [mail: :tag], [prefix: "member:"]])
+
+    for {taken, mail} <- [
+          {~s/FerricStore.search("mails", "@mail:{ada}").total > 0/, "ada"},
+          {~s/FerricStore.keys("member:grace:*") != []/, "grace"}
+        ] do
+      sign_up = """
+      FerricStore.transaction(fn _tx ->
+        key = "member:#{mail}:" <> Base.encode16(:crypto.strong_rand_bytes(8))
+        if #{taken}, do: {:error, :taken}, else: FerricStore.hset(key, %{mail: "#{mail}"})
+      end)
+      """
+
+      results = await_many(for node <- nodes, _ <- 1..4, do: async(node, sign_up))
+      assert Enum.frequencies(results) == %{{:ok, 1} => 1, {:error, :taken} => 11}
+    end
+
+    :ok = api(leader, :drop_index, ["mails", [documents: true]])
+  end
+
+  test "a follower's waiter for a lock hears of its deletion on another node", %{nodes: nodes} do
+    [leader, follower, other] = roles(nodes)
+    :ok = api(leader, :set, ["wanted", "somebody"])
+    waiter = async(follower, ~s[FerricStore.lock("wanted", fn -> :mine end, wait: :infinity)])
+    wait_until(fn -> info(follower, "stats", "tracking_total_keys") == 1 end)
+    helper = "FerricStore.Embedded.LockQueue |> :ets.tab2list() |> hd() |> elem(1)"
+
+    # Without the message, the helper would look again by itself, only much later.
+    listen = """
+    :erlang.trace(#{helper}, true, [:receive])
+    FerricStore.set("listening", 1)
+    receive do: ({:trace, _helper, :receive, :ferric_mail} -> :told)
+    """
+
+    listener = async(follower, listen)
+    wait_until(fn -> api(leader, :getdel, ["listening"]) end)
+    1 = api(other, :del, ["wanted"])
+    assert await_many([listener, waiter]) == [:told, {:ok, :mine}]
+  end
+
   test "followers get their updates through while the leader's caller never stops", %{
     nodes: nodes
   } do

@@ -79,6 +79,30 @@ defmodule FerricStore.Embedded.CoordinationTest do
     assert tokens == tokens |> Enum.uniq() |> Enum.sort()
   end
 
+  test "waiters are woken by any client's deletion, and by expiry", %{target: target} do
+    looks = fn ->
+      stats = FerricStore.command(~w(INFO commandstats), target)
+      for [_, n] <- Regex.scan(~r/cmdstat_exists:calls=(\d+)/, stats), do: String.to_integer(n)
+    end
+
+    :ok = FerricStore.set("lock", "somebody", target)
+
+    assert {:error, "LOCKED" <> _} =
+             FerricStore.lock("lock", fn -> :ok end, [wait: 300] ++ target)
+
+    assert looks.() == [2], "one look at the beginning, and one at the end"
+
+    for free <- [&FerricStore.del("lock", &1), &FerricStore.pexpire("lock", 1, &1)] do
+      :ok = FerricStore.set("lock", "somebody", target)
+      lock = fn -> FerricStore.lock("lock", fn -> :ok end, [wait: :infinity] ++ target) end
+      [killed | waiters] = for _ <- 1..4, do: Task.async(lock)
+      wait_until(fn -> FerricStore.command(~w(INFO stats), target) =~ "tracking_total_keys:1" end)
+      Task.shutdown(killed, :brutal_kill)
+      free.(target)
+      assert await_many(waiters) == [ok: :ok, ok: :ok, ok: :ok]
+    end
+  end
+
   test "tokens grow after a flush, and while the clock is behind", %{target: target} do
     {:ok, first} = FerricStore.lock("lock", & &1, target)
     :ok = FerricStore.flushdb(target)

@@ -126,6 +126,8 @@ pub enum Trait {
     ReadsSlot,
     /// Its reply may depend on any key, although it names none.
     DependsOnAllKeys,
+    /// Returns data from a search index, and the same data again until a document changes.
+    QueriesIndex,
     /// Reads or changes the access statistics of keys, which only a leader has.
     UsesAccessStats,
     /// Needs the store's files, also on a follower.

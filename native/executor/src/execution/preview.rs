@@ -4,9 +4,13 @@
 //! stays locked between two of them. The client then sends the writes with MULTI and EXEC, which is
 //! admitted, forwarded and logged like any other. Each write has the time and the random choices of
 //! its preview there, and the transaction counts as a conflict unless it also has the same reply.
+//!
+//! Reads are validated by watches on their keys or on their listing. The commit repeats the others,
+//! such as searches, and compares their replies too.
 
 use ferric_commands::stored::MAX_KEYS;
 use ferric_commands::table::{CommandEntry, Flag, Trait, keys_of};
+use ferric_engine::MAX_UNDONE_STEPS;
 use ferric_resp::{Encoder, Protocol};
 
 use super::nested::nested;
@@ -14,8 +18,10 @@ use super::once::{call, reply};
 use super::order;
 use crate::base::clock::wall_clock_us;
 use crate::node::context::{Args, Context, Fault, Outcome, Rerun};
+use crate::node::once::count;
 use crate::state::acl::CallOrigin;
 use crate::state::groups::violations::Violation;
+use crate::state::transactions::listings::Listing;
 use crate::state::transactions::previews::{Choices, Previewed, Previews};
 use crate::state::transactions::{Queued, QueuedArgs, Shards};
 
@@ -34,7 +40,8 @@ impl<'a> Step<'a> {
         let entry = call::find(ctx.caller.server, args)?;
         let changes_only_keys = call::check_supported(entry).is_ok() && !entry.has(Flag::NoScript)
             || entry.has(Flag::Blocking) && !entry.command.keys.is_empty()
-            || entry.is(Trait::RunsScript);
+            || entry.is(Trait::RunsScript)
+            || entry.is(Trait::Wraps) && !call::is_mark(args);
         if !(changes_only_keys || entry.has(Flag::Readonly)) || entry.has(Flag::NoMulti) {
             let text = format!("ERR '{}' cannot be part of this transaction", entry.full_name);
             return Err(Fault::Bytes(text.into()));
@@ -57,13 +64,27 @@ impl<'a> Step<'a> {
     fn used_keys(&self) -> Option<Args<'_>> {
         let uses_others = self.entry.is(Trait::RunsScript)
             || self.entry.is(Trait::HasKeyPatterns)
+            || self.entry.is(Trait::Wraps)
             || self.keys.is_empty() && !self.entry.has(Flag::Pubsub);
         (!uses_others).then_some(&self.keys)
     }
 
     /// A message changes nothing that a command could read, and its receivers may come and go.
-    fn is_write(&self) -> bool {
+    pub fn is_write(&self) -> bool {
         !self.entry.has(Flag::Readonly) && !self.entry.has(Flag::Pubsub)
+    }
+
+    /// Whether it reads keys that no watch covers.
+    fn is_unwatched_read(&self) -> bool {
+        let has_pattern = || self.args[2..].iter().any(|arg| arg.contains(&b'*'));
+        !self.is_write()
+            && (self.entry.is(Trait::QueriesIndex)
+                || self.entry.is(Trait::RunsScript)
+                || self.entry.is(Trait::HasKeyPatterns) && has_pattern())
+    }
+
+    fn previewed(&self, choices: Choices, reply: &[u8]) -> Previewed {
+        Previewed::new(Queued::new(self.entry, self.args), choices, reply)
     }
 }
 
@@ -79,6 +100,14 @@ fn named_keys<'a>(entry: &CommandEntry, args: &[&'a [u8]]) -> QueuedArgs<'a> {
 pub fn preview(ctx: &mut Context<'_, '_>, step: &Step<'_>, kept: usize) -> Outcome {
     let mut previews = ctx.caller.session.previews.take().unwrap_or_default();
     previews.truncate(kept);
+    if step.entry.is(Trait::ListsKeys) {
+        let watch = ctx.caller.session.watch(&ctx.caller.server.node.watches);
+        watch.add_listing(Listing::of(ctx.db, step.args));
+    } else if step.entry.is(Trait::Wraps) {
+        count::refresh(ctx);
+    }
+    previews.needs_all_shards |=
+        step.entry.is(Trait::ListsKeys) || step.entry.is(Trait::QueriesIndex);
     let (before, mark) = (ctx.caller.session.checkpoint(), ctx.reply.len());
     // With fewer, they were previewed under another leader.
     let is_complete = previews.writes.len() == kept;
@@ -122,25 +151,37 @@ fn attempt(
     if ctx.caller.session.is_watch_broken(ctx.access.now_ms()) {
         return Ok(false);
     }
-    if sees_writes {
-        ctx.access.resume_writes(previews.effects.take().unwrap_or_default().0);
-    }
-    // Copies of large values refer to pages, which may have been deleted since.
-    let may_be_stale = sees_writes && applied > 0;
-    let mark = ctx.reply.len();
-    for write in &previews.writes[applied..] {
-        if !repeat(ctx, write)? {
-            return if may_be_stale { Err(Fault::Rerun(Rerun::Paused)) } else { Ok(false) };
-        }
-        ctx.reply.truncate(mark);
-    }
-    ctx.reply.array(2);
-    let (mark, written) = (ctx.reply.len(), ctx.access.pending_bytes());
     let choices = Choices {
         seeds: ctx.caller.session.seeds,
         now_ms: ctx.access.now_ms(),
         now_us: wall_clock_us(),
     };
+    let alone = (sees_writes && step.is_unwatched_read())
+        .then(|| read_aside(ctx, choices, step.entry, step.args))
+        .transpose()?
+        .map(|reply| step.previewed(choices, reply.as_slice()));
+    if sees_writes {
+        ctx.access.resume_writes(previews.effects.take().unwrap_or_default().0);
+    }
+    // Copies of large values refer to pages, which may have been deleted since.
+    let may_be_stale = sees_writes && applied > 0;
+    let (mark, count) = (ctx.reply.len(), previews.writes.len());
+    let keeps_undo = sees_writes && previews.has_rolled_back;
+    for (number, write) in (applied..).zip(&previews.writes[applied..]) {
+        // The steps in the journal must have no gap, so only a new one can begin late.
+        if keeps_undo && (applied > 0 || count - number < MAX_UNDONE_STEPS) {
+            ctx.access.begin_undoable_step(number)?;
+        }
+        if !repeat(ctx, write)? {
+            return if may_be_stale { Err(Fault::Rerun(Rerun::Paused)) } else { Ok(false) };
+        }
+        ctx.reply.truncate(mark);
+    }
+    if keeps_undo && step.is_write() {
+        ctx.access.begin_undoable_step(count)?;
+    }
+    ctx.reply.array(2);
+    let (mark, written) = (ctx.reply.len(), ctx.access.pending_bytes());
     if let Err(fault) = run(ctx, choices, step.entry, step.args) {
         // Otherwise each key on disk would have all earlier writes repeated.
         let is_intact = ctx.access.pending_bytes() == written && step.used_keys().is_some();
@@ -154,12 +195,15 @@ fn attempt(
         return Err(Fault::Rerun(Rerun::Paused));
     }
     let effects = sees_writes.then(|| ctx.access.suspend_writes()).transpose()?;
-    if step.is_write() {
-        let write = Previewed::new(Queued::new(step.entry, step.args), choices, reply);
+    let limit = || {
         let server = ctx.caller.server;
         let longest = step.args.iter().map(|arg| arg.len() as u64).max().unwrap_or(0);
-        let limit = server.engine().account().limit_with(longest) as usize;
-        previews.add(write, step.used_keys(), limit.min(server.config().max_query()))?;
+        (server.engine().account().limit_with(longest) as usize).min(server.config().max_query())
+    };
+    if step.is_write() {
+        previews.add(step.previewed(choices, reply), step.used_keys(), limit())?;
+    } else if step.is_unwatched_read() {
+        previews.add_read(step.previewed(choices, reply), alone, limit())?;
     }
     if let Some(effects) = effects {
         previews.effects = Some((effects, previews.writes.len()));
@@ -205,6 +249,39 @@ pub fn repeat(ctx: &mut Context<'_, '_>, write: &Previewed) -> Result<bool, Faul
     let mut shown = Encoder::with_buffer(Vec::new(), Protocol::Resp3);
     reply::send(written, &mut shown)?;
     Ok(write.has_replied(shown.as_slice()))
+}
+
+/// Runs previewed reads in the open transaction, and returns whether their replies are the same.
+///
+/// # Errors
+/// As for [`nested`].
+#[cold]
+pub fn confirm(ctx: &mut Context<'_, '_>, reads: &[Previewed]) -> Result<bool, Fault> {
+    ctx.bound(reads.len(), MAX_KEYS)?;
+    for read in reads {
+        let reply = read_aside(ctx, read.choices, read.command.entry, &read.command.args())?;
+        if ctx.access.needs_more_shards() {
+            return Err(Fault::Rerun(Rerun::Paused));
+        } else if !read.has_replied(reply.as_slice()) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Runs a read whose reply the client does not get.
+fn read_aside(
+    ctx: &mut Context<'_, '_>,
+    choices: Choices,
+    entry: &'static CommandEntry,
+    args: Args<'_>,
+) -> Result<Encoder, Fault> {
+    let mut reply = Encoder::with_buffer(Vec::new(), Protocol::Resp3);
+    reply.set_double_format(ctx.reply.double_format());
+    std::mem::swap(ctx.reply, &mut reply);
+    let outcome = run(ctx, choices, entry, args);
+    std::mem::swap(ctx.reply, &mut reply);
+    outcome.map(|()| reply)
 }
 
 fn run(

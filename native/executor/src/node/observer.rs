@@ -144,7 +144,7 @@ impl KeyspaceObserver {
         }
         // A watch checks its key for expiry, so it needs no notification.
         if !matches!(change, Change::Expired | Change::Emptied) {
-            self.watches.changed(space, key);
+            self.watches.changed(space, key, change);
         }
         is_published || self.blocked.waits_for(space, key) || self.tracking.concerns(key)
     }

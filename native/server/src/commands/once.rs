@@ -32,12 +32,17 @@ const FLUSH_BATCH: usize = 1000;
 
 /// `ONCE id seconds command [arg ...]`, and `ONCE id seconds [FOR request]` in a transaction.
 fn once(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let call = Call::parse(ctx.caller.server, args)?;
+    let call = Call::parse(ctx.caller.server, ctx.caller.session, args)?;
     let is_queued = ctx.access.is_in_transaction();
-    let Subject::Command(entry, inner) = call.subject else {
-        // EXEC has done the work.
-        ctx.reply.ok();
-        return if is_queued { Ok(()) } else { Err(Fault::error(call::NOT_FIRST)) };
+    let (entry, inner) = match call.subject {
+        Subject::Command(entry, inner) => (entry, inner),
+        _ if !is_queued => return Err(Fault::error(call::NOT_FIRST)),
+        Subject::Part { request, result } => return record_part(ctx, &call, request, result),
+        Subject::Transaction(_) => {
+            // EXEC has done the work.
+            ctx.reply.ok();
+            return Ok(());
+        }
     };
     let origin = if is_queued { CallOrigin::Exec } else { CallOrigin::Top };
     ctx.caller.server.permit(ctx.caller.session, entry, inner, origin)?;
@@ -112,6 +117,29 @@ fn run(
     })
 }
 
+/// See [`Subject::Part`]. Its record is like that of a transaction whose last reply is the result.
+fn record_part(
+    ctx: &mut Context<'_, '_>,
+    call: &Call<'_>,
+    request: &[u8],
+    result: Option<&[u8]>,
+) -> Outcome {
+    ctx.bound(request.len() + result.map_or(0, <[u8]>::len), attempt::MAX_HASHED_BYTES)?;
+    let attempt = Attempt::of_request(ctx, call, request);
+    if attempt.replay(ctx)? {
+        return Ok(());
+    }
+    let Some(result) = result else {
+        ctx.reply.null_array();
+        return Ok(());
+    };
+    attempt.record(ctx, false, |ctx| {
+        ctx.reply.array(1);
+        ctx.reply.bulk(result);
+        Ok(())
+    })
+}
+
 /// `FERRICSTORE.ONCE GET id request [KEY key]`
 fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if args.len() > 4 && !matches!(args[4..], [option, _] if is_option(option, "key")) {
@@ -119,7 +147,8 @@ fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     call::check_id(args[2])?;
     ctx.bound(args[3].len(), attempt::MAX_HASHED_BYTES)?;
-    let call = Call { id: args[2], seconds: 0, subject: Subject::Transaction(Some(args[3])) };
+    let subject = Subject::Transaction(Some(args[3]));
+    let call = Call { id: args[2], seconds: 0, qualifier: b"", subject };
     if !Attempt::of_request(ctx, &call, args[3]).replay(ctx)? {
         ctx.reply.null_array();
     }

@@ -67,6 +67,9 @@ own_errors! {
         "OOM script killed, because memory cannot be freed while it runs";
     /// An embedded transaction has used up its attempts.
     Conflict: Unavailable, "ERR the transaction conflicted with other writes 100 times";
+    /// An embedded transaction takes longer the longer that others wait for it.
+    TurnOverrun: Unavailable,
+        "ERR the transaction keeps outlasting its turn; it may wait for another writer of its keys";
     /// An embedded store was stopped before the command ran.
     Stopped: Unavailable, "ERR the store has been stopped";
     /// The client of an embedded call or HTTP request was killed.

@@ -10,7 +10,8 @@ defmodule AdapterCheck.PubSubTest do
     :ok = PubSub.broadcast(name, "orders", :before)
 
     AdapterCheck.restart_store(store, fn ->
-      assert {:error, "no open FerricStore" <> _} = PubSub.broadcast(name, "orders", :during)
+      assert {:error, "ERR the store has been stopped" <> _} =
+               PubSub.broadcast(name, "orders", :during)
     end)
 
     :ok = PubSub.broadcast(name, "orders", :after)

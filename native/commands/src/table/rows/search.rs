@@ -126,6 +126,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "ft.spellcheck",
+        traits: &[Trait::QueriesIndex],
         arity: -3,
         complexity: "O(N) with N indexed words",
         summary: "Suggests corrections for the words of a query.",
@@ -133,6 +134,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "ft.tagvals",
+        traits: &[Trait::QueriesIndex],
         arity: 3,
         complexity: "O(N) with N tags",
         summary: "Lists the distinct tags of a field.",
@@ -182,6 +184,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "ft.search",
+        traits: &[Trait::QueriesIndex],
         arity: -3,
         summary: "Returns the documents that match a query.",
         complexity: "O(N) with N matching documents",
@@ -191,6 +194,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "ft.aggregate",
+        traits: &[Trait::QueriesIndex],
         arity: -3,
         since: "1.1.0",
         summary: "Groups, transforms and sorts the documents that match a query.",
@@ -199,6 +203,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "ft.hybrid",
+        traits: &[Trait::QueriesIndex],
         arity: -7,
         since: "8.4.0",
         summary: "Combines a text search with a vector search.",
@@ -207,6 +212,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "ft.profile",
+        traits: &[Trait::QueriesIndex],
         arity: -5,
         since: "2.2.0",
         summary: "Runs a search or an aggregation, and reports its time.",

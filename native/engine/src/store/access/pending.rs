@@ -154,6 +154,29 @@ impl Change {
         (CHANGE_BYTES + 2 * self.key.len() + len + len.max(decoded), len)
     }
 
+    /// A copy for a transaction that is never committed, and so needs no deltas once they are
+    /// applied. Also returns the bytes that the two do not share.
+    pub(super) fn copy(&self, codec: &dyn Codec) -> Option<(Change, usize)> {
+        let copy_of = |object: &dyn Object| {
+            object.snapshot().map(|copy| (copy, 0)).or_else(|| {
+                let image = self.entry().image();
+                Some((codec.decode(self.meta, &image).ok()?, image.len()))
+            })
+        };
+        let (value, bytes) = match &self.value {
+            Value::Gone => (Value::Gone, 0),
+            Value::Image(image) => (Value::image(image), image.len()),
+            Value::Delta(deltas) => (Value::delta(deltas), deltas.len()),
+            Value::Object(object) => copy_of(&**object).map(|it| (Value::Object(it.0), it.1))?,
+            Value::Patched(_, object) => {
+                copy_of(&**object).map(|it| (Value::Patched(Text::new(), it.0), it.1))?
+            }
+            Value::Borrowed(..) => return None,
+        };
+        let (key, origin) = (self.key.clone(), self.origin.clone());
+        Some((Change { key, value, origin, ..*self }, bytes + self.key.len()))
+    }
+
     /// Gives up a borrowed object. The deltas stay.
     fn take_tentative(&mut self) -> Option<TentativeObject> {
         if !matches!(self.value, Value::Borrowed(..)) {
@@ -355,6 +378,15 @@ impl Pending {
     /// All borrowed objects. A later read borrows its object again.
     pub(super) fn take_all_tentative(&mut self) -> impl Iterator<Item = TentativeObject> {
         self.replaced.drain(..).chain(self.changes.iter_mut().filter_map(Change::take_tentative))
+    }
+
+    /// Forgets all but the first `len` keys. None of them may have borrowed an object.
+    pub(super) fn truncate(&mut self, len: usize) {
+        for (place, change) in (len..).zip(self.changes.drain(len..)) {
+            if let Ok(entry) = self.places.find_entry(spread(change.hash), |it| *it == place) {
+                entry.remove();
+            }
+        }
     }
 
     /// Forgets all writes to a key space.

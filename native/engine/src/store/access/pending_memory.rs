@@ -8,7 +8,7 @@ use crate::base::account;
 const MIN_GROWTH_BYTES: usize = 256 << 10;
 const GROWTH_DIVISOR: usize = 16;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct PendingMemory {
     /// The last measurement, and the upper bound at that time.
     measured: usize,

@@ -160,6 +160,8 @@ impl Locked<'_, '_> {
             self.revert_tentative();
             self.transaction().note_copied(&origin.key());
         }
+        self.keep_for_undo(of_target.place);
+        self.keep_for_undo(of_source.place);
         let update = self.access.update();
         let transaction = self.transaction();
         let source = transaction.stored_key(source);

@@ -8,6 +8,7 @@ use super::flush_swap::Arrangement;
 use super::pending::Pending;
 use super::pending_memory::PendingMemory;
 use super::transaction::MAX_TENTATIVE_REVERTS;
+use super::undo::Journal;
 use super::{Access, Key};
 use crate::format::error::ReadError;
 
@@ -18,6 +19,15 @@ pub struct Suspended {
     pending: Pending,
     bytes: usize,
     memory: PendingMemory,
+    journal: Option<Box<Journal>>,
+}
+
+impl Suspended {
+    /// The writes as they were before [this step](Access::begin_undoable_step), if that is known.
+    pub fn before_step(mut self, number: usize) -> Option<Suspended> {
+        (self.bytes, self.memory) = self.journal.as_mut()?.undo(number, &mut self.pending)?;
+        Some(self)
+    }
 }
 
 impl Access<'_> {
@@ -40,6 +50,7 @@ impl Access<'_> {
         transaction.pending = writes.pending;
         transaction.bytes = writes.bytes;
         transaction.memory = writes.memory;
+        transaction.journal = writes.journal;
         transaction.patched = Some(Vec::new());
         transaction.reverts = MAX_TENTATIVE_REVERTS;
     }
@@ -49,15 +60,21 @@ impl Access<'_> {
     /// # Errors
     /// A changed object cannot be copied now.
     pub fn suspend_writes(&mut self) -> Result<Suspended, ReadError> {
-        while let Some(transaction) = &mut self.transaction {
-            let Some(place) = transaction.patched.as_mut().and_then(Vec::pop) else {
-                return Ok(Suspended {
-                    arrangement: transaction.arrangement.take(),
-                    pending: std::mem::take(&mut transaction.pending),
-                    bytes: transaction.bytes,
-                    memory: std::mem::take(&mut transaction.memory),
-                });
-            };
+        self.copy_patched_objects()?;
+        Ok(self.transaction.as_mut().map_or_else(Suspended::default, |transaction| Suspended {
+            arrangement: transaction.arrangement.take(),
+            pending: std::mem::take(&mut transaction.pending),
+            bytes: transaction.bytes,
+            memory: std::mem::take(&mut transaction.memory),
+            journal: transaction.journal.take(),
+        }))
+    }
+
+    /// Applies the new deltas of a resumed transaction to copies of their objects.
+    pub(super) fn copy_patched_objects(&mut self) -> Result<(), ReadError> {
+        while let Some(transaction) = &mut self.transaction
+            && let Some(place) = transaction.patched.as_mut().and_then(Vec::pop)
+        {
             if place < transaction.pending.len()
                 && transaction.pending.at(place).has_unapplied_deltas()
             {
@@ -67,6 +84,6 @@ impl Access<'_> {
                 self.acquire(&key)?.apply_pending(&key, place)?;
             }
         }
-        Ok(Suspended::default())
+        Ok(())
     }
 }

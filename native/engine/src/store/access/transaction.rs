@@ -27,6 +27,7 @@ use super::locks::{LockedShards, ascending};
 use super::pending::{Change, Origin, Pending, Value};
 use super::pending_memory::PendingMemory;
 use super::tentative::TentativeObject;
+use super::undo::Journal;
 use super::write::check_sizes;
 use super::{Access, Entry, Hint, Key, Locked, Op, ValueInfo};
 use crate::format::error::{Contended, ReadError, WriteError};
@@ -94,6 +95,8 @@ pub(super) struct Transaction<'e> {
     pub(super) pending: Pending,
     /// Set if it is to be [suspended](super::suspend): the indexes of the changes with new deltas.
     pub(super) patched: Option<Vec<usize>>,
+    /// Set if such a transaction's last steps can be undone.
+    pub(super) journal: Option<Box<Journal>>,
     /// Bytes of keys, values and deltas that were buffered.
     pub(super) bytes: usize,
     pub(super) memory: PendingMemory,
@@ -144,6 +147,7 @@ impl<'e> Transaction<'e> {
             arrangement: None,
             pending: Pending::default(),
             patched: None,
+            journal: None,
             bytes: 0,
             memory: PendingMemory::default(),
             claimed: Vec::new(),
@@ -348,6 +352,7 @@ impl<'e> Transaction<'e> {
         if let Some(patched) = &mut self.patched {
             // The remaining changes have new indexes.
             *patched = (0..self.pending.len()).collect();
+            self.journal = None;
         }
         if let Some((a, b)) = swapped {
             arrangement.order.swap(usize::from(a), usize::from(b));
@@ -843,6 +848,9 @@ impl<'e> Locked<'_, 'e> {
     ) -> Result<(), WriteError> {
         if self.transaction().waits {
             self.count_object(op, place);
+        }
+        if self.transaction().journal.is_some() {
+            self.keep_for_undo(place);
         }
         let (update, codec) = (self.access.update(), self.access.core.collections.codec());
         let transaction = self.transaction();

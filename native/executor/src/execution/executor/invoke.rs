@@ -17,6 +17,7 @@ use crate::execution::audit;
 use crate::execution::order::take_earlier_mail;
 use crate::execution::run::{ExecutionEnv, run_each};
 use crate::node::context::{Args, Fault, Invocation, Outcome, Rerun};
+use crate::state::clients::Transport;
 use crate::state::refusal::{self, Refusal};
 use crate::state::scripts::Kind;
 
@@ -253,6 +254,7 @@ impl<'c> Batch<'c> {
             Fault::Rerun(Rerun::Paused) => {
                 return Ran::Stopped(control.map_or(Next::Again, Next::Control));
             }
+            Fault::Failed if self.is_stopped_embedded_store() => OwnError::Stopped.text().into(),
             Fault::Failed => {
                 let reason = self.server.engine().failure();
                 let text = refusal::misconf(reason.as_deref().unwrap_or("the store is closed"));
@@ -272,6 +274,14 @@ impl<'c> Batch<'c> {
         self.server.stats().error(&text);
         self.reply.error_bytes(&text);
         Ran::Done
+    }
+
+    /// Whether an embedded call has failed because its store is being stopped. A cluster node also
+    /// closes its engine to reopen it.
+    fn is_stopped_embedded_store(&self) -> bool {
+        self.session.peer().transport == Transport::Embedded
+            && !self.server.is_clustered()
+            && self.server.engine().failure().is_none()
     }
 
     /// Fails a command with a BUSY error if a long-running script holds the lock that it needs.

@@ -95,7 +95,8 @@ impl Attempt {
     }
 
     fn new(ctx: &Context<'_, '_>, call: &Call<'_>, hash: Sha256) -> Attempt {
-        let digest = hash.chain_update(ctx.db.to_le_bytes()).finalize();
+        let digest =
+            hash.chain_update(call.qualifier).chain_update(ctx.db.to_le_bytes()).finalize();
         let fingerprint = std::array::from_fn(|at| digest[at]);
         Attempt { key: key_of(ctx.caller.session, call.id), fingerprint, seconds: call.seconds }
     }

@@ -6,6 +6,8 @@ use ferric_values::pattern::is_option;
 
 use crate::node::context::{Args, Fault, Outcome};
 use crate::node::server::Server;
+use crate::node::session::Session;
+use crate::state::clients::Transport;
 use crate::state::refusal;
 
 const MAX_ID_BYTES: usize = 256;
@@ -20,6 +22,9 @@ const NOT_FINALIZED: &str =
 pub struct Call<'a> {
     pub id: &'a [u8],
     pub seconds: u64,
+    /// Part of the request. The embedded API appends it to the seconds, after a slash, for an id
+    /// that could stand for several operations.
+    pub qualifier: &'a [u8],
     pub subject: Subject<'a>,
 }
 
@@ -29,36 +34,48 @@ pub enum Subject<'a> {
     Command(&'static CommandEntry, Args<'a>),
     /// The transaction that the call begins, and the request text that identifies its commands.
     Transaction(Option<&'a [u8]>),
+    /// A part of an embedded transaction: `FOR request KEY key RESULT [result]`. It replies like
+    /// `FERRICSTORE.ONCE GET`, but first stores the result if the id is new.
+    Part {
+        request: &'a [u8],
+        result: Option<&'a [u8]>,
+    },
 }
 
 impl<'a> Call<'a> {
     /// # Errors
     /// The error line, without its `-`.
-    pub fn parse(server: &Server, args: Args<'a>) -> Result<Call<'a>, Vec<u8>> {
+    pub fn parse(server: &Server, session: &Session, args: Args<'a>) -> Result<Call<'a>, Vec<u8>> {
         // A leader of release 1eb4713 could not answer the retry.
         if server.is_clustered() && !server.gate().is_finalized() {
             return Err(NOT_FINALIZED.into());
         }
         check_id(args[1])?;
-        let seconds = parse_i64(args[2]).filter(|seconds| (1..=MAX_SECONDS).contains(seconds));
+        let is_embedded = session.peer().transport == Transport::Embedded;
+        let slash = args[2].iter().position(|byte| *byte == b'/').filter(|_| is_embedded);
+        let (seconds, qualifier) = args[2].split_at(slash.unwrap_or(args[2].len()));
+        let seconds = parse_i64(seconds).filter(|seconds| (1..=MAX_SECONDS).contains(seconds));
         let seconds = seconds.ok_or_else(|| {
             format!("ERR the seconds of ONCE must be an integer from 1 to {MAX_SECONDS}")
         })?;
         let inner = &args[WRAPPED_AT..];
-        let subject = match is_mark(args) {
-            true => Subject::Transaction(inner.get(1).copied()),
-            false => {
+        let subject = match *inner {
+            _ if is_mark(args) => Subject::Transaction(inner.get(1).copied()),
+            [b"FOR", request, b"KEY", _, b"RESULT", ..] if is_embedded && inner.len() <= 6 => {
+                Subject::Part { request, result: inner.get(5).copied() }
+            }
+            _ => {
                 let entry = find(server, inner)?;
                 check_supported(entry)?;
                 Subject::Command(entry, inner)
             }
         };
-        Ok(Call { id: args[1], seconds: seconds.unsigned_abs(), subject })
+        Ok(Call { id: args[1], seconds: seconds.unsigned_abs(), qualifier, subject })
     }
 }
 
 /// Whether these arguments of ONCE are those that mark a transaction.
-pub(super) fn is_mark(args: Args<'_>) -> bool {
+pub(crate) fn is_mark(args: Args<'_>) -> bool {
     match args[WRAPPED_AT..] {
         [] => true,
         [option, _] => is_option(option, "for"),

@@ -44,8 +44,9 @@ pub(crate) fn admit_queued(
         let is_covered = is_marked(multi) && !entry.is(Trait::Immediate);
         return if is_covered { call::check_supported(entry) } else { Ok(()) };
     }
-    match Call::parse(server, args)?.subject {
+    match Call::parse(server, session, args)?.subject {
         Subject::Command(entry, args) => server.permit(session, entry, args, CallOrigin::Multi),
+        Subject::Part { .. } => Ok(()),
         Subject::Transaction(_) if multi.len() == 0 => Ok(()),
         Subject::Transaction(_) => Err(call::NOT_FIRST.into()),
     }
@@ -71,7 +72,7 @@ pub fn prepare_transaction(
         // A stored reply is only for a user who may still run the commands.
         ctx.caller.server.permit(ctx.caller.session, entry, args, CallOrigin::Exec)?;
     }
-    let call = Call::parse(ctx.caller.server, &queue[0].1)?;
+    let call = Call::parse(ctx.caller.server, ctx.caller.session, &queue[0].1)?;
     Ok(Some(match call.subject {
         Subject::Transaction(Some(request)) => Attempt::of_request(ctx, &call, request),
         _ => Attempt::of_commands(ctx, &call, queue[1..].iter().map(|(it, args)| (*it, &args[..]))),

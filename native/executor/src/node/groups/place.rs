@@ -88,7 +88,7 @@ fn check_sort(slot: u16, args: Args<'_>) -> Result<(), Violation> {
 /// Its attempts may have different commands, and would otherwise miss each other's record.
 fn once_key<'a>(entry: &CommandEntry, args: &[&'a [u8]]) -> Option<&'a [u8]> {
     match *args {
-        [_, _, _, option, _, _, key] | [_, key, _, option, _] => {
+        [_, _, _, option, _, _, key, ..] | [_, key, _, option, _] => {
             (entry.is(Trait::Wraps) && is_option(option, "for")).then_some(key)
         }
         _ => None,
@@ -182,7 +182,7 @@ impl Session {
                 place = Place::Slot(0);
             }
         }
-        if let Some(key) = queue.first().and_then(|(entry, args)| once_key(entry, args)) {
+        for key in queue.iter().filter_map(|(entry, args)| once_key(entry, args)) {
             one.add(key).map_err(|_| Violation::OnceId(shown(key)))?;
         }
         Ok(one.slot().map_or(place, Place::Slot))

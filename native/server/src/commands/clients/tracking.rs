@@ -5,7 +5,6 @@ use ferric_values::pattern::is_option;
 
 use super::{SYNTAX, on_or_off};
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
-use crate::state::clients::Transport;
 use crate::state::tracking::Options;
 
 pub(crate) const HANDLERS: Handlers = &[
@@ -124,9 +123,6 @@ fn tracking(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         ctx.caller.session.end_tracking();
         ctx.reply.ok();
         return Ok(());
-    }
-    if ctx.caller.session.peer().transport == Transport::Embedded {
-        return Err(Fault::error("ERR CLIENT TRACKING needs a connection"));
     }
     let mode = ctx.caller.session.client().tracking();
     let before = mode.is_on().then(|| mode.options());

@@ -120,11 +120,15 @@ fn hybrid(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let reply = server.search().merge(server.engine(), time_left, |context| {
         HybridReply::from_parts(&args[2..], [&[&parts[0]], &[&parts[1]]], context)
     });
-    reply?.write(elapsed_ms(start), ctx.reply);
+    reply?.write(elapsed_ms(ctx, start), ctx.reply);
     Ok(())
 }
 
-fn elapsed_ms(start: Instant) -> f64 {
+fn elapsed_ms(ctx: &Context<'_, '_>, start: Instant) -> f64 {
+    // An embedded transaction's commit has to get the same reply.
+    if ctx.caller.session.previewed_at_us.is_some() {
+        return 0.0;
+    }
     (time::now() - start).as_secs_f64() * 1000.0
 }
 
@@ -158,7 +162,7 @@ fn profile(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     is_resp3.then(|| ctx.reply.simple("Profile"));
     pairs(ctx.reply);
     label(ctx.reply, "Total profile time");
-    ctx.reply.double(elapsed_ms(start));
+    ctx.reply.double(elapsed_ms(ctx, start));
     label(ctx.reply, "Query");
     ctx.reply.bulk(request.explain().as_bytes());
     Ok(())

@@ -11,11 +11,14 @@ use crate::node::context::{Args, Context, Fault, Outcome, Rerun};
 use crate::state::clients::Transport;
 use crate::state::transactions::turns::Request;
 
-/// `FERRICSTORE.WATCH key [key ...] milliseconds exclusive`; see [`Request`].
+/// `FERRICSTORE.WATCH key [key ...] milliseconds exclusive`; see [`Request`]. The last is 1 for an
+/// exclusive turn on these keys, and 2 for one on the database.
 pub(super) fn watch(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     check_caller(ctx)?;
     let (keys, options) = args[1..].split_at(args.len() - 3);
-    let request = Request { length_ms: number(options[0])?, is_exclusive: number(options[1])? > 0 };
+    let (length_ms, exclusive) = (number(options[0])?, number(options[1])?);
+    let request =
+        Request { length_ms, is_exclusive: exclusive > 0, covers_database: exclusive > 1 };
     watch_in_turn(ctx, keys, request)?;
     ctx.reply.ok();
     Ok(())
@@ -27,7 +30,13 @@ pub(super) fn preview(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(args.iter().map(|arg| arg.len()).sum(), MAX_UNCHARGED_ARG_BYTES)?;
     let kept = number(args[2])? as usize;
     let step = Step::admit(ctx, &args[3..])?;
-    watch_in_turn(ctx, &step.keys, Request::default())?;
+    if step.is_write() {
+        watch_in_turn(ctx, &step.keys, Request::default())?;
+    } else {
+        // A read cannot beat a turn's holder, who may be waiting for it.
+        ctx.bound(step.keys.len(), MAX_KEYS)?;
+        watch_keys(ctx, &step.keys)?;
+    }
     preview::preview(ctx, &step, kept)
 }
 

@@ -23,7 +23,7 @@ use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::forward::is_for_leader;
 use crate::node::forward::round::replies_in;
 use crate::state::acl::CallOrigin;
-use crate::state::transactions::previews::Previewed;
+use crate::state::transactions::previews::{Previewed, Previews};
 use crate::state::transactions::{Multi, QueuedArgs, Shards};
 
 const REPLIES_TOO_LARGE: Fault =
@@ -105,12 +105,11 @@ fn exec(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     }
     let before = ctx.caller.session.checkpoint();
     let (mut previews, mark) = (ctx.caller.session.previews.take(), ctx.reply.len());
-    let previewed = previews.as_mut().map_or(&[][..], |previews| {
+    if let Some(previews) = &mut previews {
         // These copies would keep the stored objects from being changed in place.
         previews.effects = None;
-        &previews.writes
-    });
-    let outcome = run(ctx, &multi, previewed);
+    }
+    let outcome = run(ctx, &multi, previews.as_deref());
     ctx.caller.session.previews = previews;
     if outcome.is_err() {
         catalog::changes::roll_back(ctx);
@@ -149,7 +148,7 @@ fn exec(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
 }
 
 /// Runs the commands, unless a watched key has been changed.
-fn run(ctx: &mut Context<'_, '_>, multi: &Multi, previewed: &[Previewed]) -> Outcome {
+fn run(ctx: &mut Context<'_, '_>, multi: &Multi, previews: Option<&Previews>) -> Outcome {
     ctx.bound(multi.len(), MAX_KEYS)?;
     ctx.bound(multi.longest_command(), MAX_UNCHARGED_ARG_BYTES)?;
     if multi.entries().any(|entry| entry.command.group == "server") {
@@ -161,8 +160,14 @@ fn run(ctx: &mut Context<'_, '_>, multi: &Multi, previewed: &[Previewed]) -> Out
     }
     let is_answered = ctx.caller.session.running.answer.is_some();
     let attempt = if is_answered { None } else { once::prepare_transaction(ctx, multi)? };
-    begin(ctx, multi, attempt.as_ref())?;
-    order::opened(ctx)?;
+    if previews.is_some_and(|previews| previews.needs_all_shards) {
+        ctx.access.begin(None)?;
+        order::opened(ctx)?;
+        ctx.access.depend_on_all_keys();
+    } else {
+        begin(ctx, multi, attempt.as_ref())?;
+        order::opened(ctx)?;
+    }
     // Before the watches are checked, which the first attempt may have broken.
     if let Some(attempt) = &attempt
         && attempt.replay(ctx)?
@@ -178,6 +183,11 @@ fn run(ctx: &mut Context<'_, '_>, multi: &Multi, previewed: &[Previewed]) -> Out
         ctx.reply.null_array();
         return Ok(());
     }
+    let previewed = match previews {
+        Some(previews) if !preview::confirm(ctx, &previews.reads)? => return Err(UNLIKE_PREVIEW),
+        Some(previews) => &previews.writes[..],
+        None => &[],
+    };
     match &attempt {
         Some(attempt) => {
             attempt.record_transaction(ctx, multi, |ctx| run_queue(ctx, multi, previewed))?
@@ -257,8 +267,8 @@ fn run_queued(
     match previewed.split_first() {
         Some((write, later)) if *write.command.args() == *args => {
             *previewed = later;
-            let is_valid = preview::repeat(ctx, write)? || ctx.access.needs_more_shards();
-            if is_valid { Ok(()) } else { Err(UNLIKE_PREVIEW) }
+            let is_same = preview::repeat(ctx, write)? && preview::confirm(ctx, &write.reads)?;
+            if is_same || ctx.access.needs_more_shards() { Ok(()) } else { Err(UNLIKE_PREVIEW) }
         }
         _ => nested(ctx, entry, args),
     }

@@ -1,5 +1,6 @@
 //! MULTI: the queue of commands for EXEC.
 
+pub mod listings;
 pub mod previews;
 pub mod turns;
 pub mod watches;

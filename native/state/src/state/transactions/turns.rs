@@ -26,9 +26,12 @@ pub struct Request {
     pub length_ms: u64,
     /// Ordinary writes of its keys are to wait too. Such a turn has the minimum length.
     pub is_exclusive: bool,
+    /// That applies to all keys of the database, because it has listed or searched them.
+    pub covers_database: bool,
 }
 
-type Key = (u16, Box<[u8]>);
+/// A database, and one of its keys or with `None` all of them.
+type Key = (u16, Option<Box<[u8]>>);
 
 /// The claims of all clients. A client has at most one.
 #[derive(Default)]
@@ -68,7 +71,8 @@ impl Turns {
             return false;
         }
         let state = self.state.lock();
-        keys.iter().filter_map(|key| state.first(&(db, (*key).into()))).any(|it| Some(it) != own)
+        let mut first = keys.iter().filter_map(|key| state.first(&(db, Some((*key).into()))));
+        first.any(|it| Some(it) != own)
     }
 
     /// Whether any write may have to wait.
@@ -80,15 +84,17 @@ impl Turns {
     /// Whether a write of a key has to wait for a turn that is not its client's `own`.
     pub fn excludes(&self, db: u16, key: &[u8], own: Option<u64>) -> bool {
         let state = self.state.lock();
-        let other = state.first(&(db, key.into())).filter(|ticket| Some(*ticket) != own);
-        let claim = other.and_then(|ticket| state.claims.get(&ticket));
-        claim.is_some_and(|it| it.is_exclusive && it.begin.is_none() && steady_ms() < it.ends_ms)
+        let first = [Some(key.into()), None].map(|key| state.first(&(db, key)));
+        let others = first.into_iter().flatten().filter(|ticket| Some(*ticket) != own);
+        let mut claims = others.filter_map(|ticket| state.claims.get(&ticket));
+        claims.any(|it| it.is_exclusive && it.begin.is_none() && steady_ms() < it.ends_ms)
     }
 
     pub(super) fn claim(&self, db: u16, keys: Args<'_>, request: Request) -> Turn {
-        let Request { length_ms, is_exclusive } = request;
+        let Request { length_ms, is_exclusive, covers_database } = request;
         let (begun, begin) = Job::new();
-        let keys: Vec<Key> = keys.iter().map(|key| (db, (*key).into())).collect();
+        let mut keys: Vec<Key> = keys.iter().map(|key| (db, Some((*key).into()))).collect();
+        keys.extend(covers_database.then_some((db, None)));
         let length_ms =
             length_ms.clamp(MIN_TURN_MS, if is_exclusive { MIN_TURN_MS } else { MAX_TURN_MS });
         let mut state = self.state.lock();
@@ -178,6 +184,16 @@ mod tests {
         assert!(!turns.is_taken(1, keys[3], None));
         all.iter().for_each(|turn| turns.leave(turn.ticket));
         assert!(turns.state.lock().queues.is_empty());
+    }
+
+    #[test]
+    fn an_exclusive_turn_on_a_database_excludes_all_of_its_keys() {
+        let turns = Turns::default();
+        let request = Request { length_ms: 1, is_exclusive: true, covers_database: true };
+        let turn = turns.claim(0, &[b"a"], request);
+        assert!(turns.excludes(0, b"b", None));
+        assert!(!turns.excludes(0, b"b", Some(turn.ticket)));
+        assert!(!turns.excludes(1, b"b", None));
     }
 
     #[test]

@@ -4,11 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use ferric_commands::Args;
+use ferric_engine::Change;
 use ferric_runtime::random::HashSet;
+use ferric_runtime::sync::RwLock;
 
+use super::listings::Listing;
 use super::turns::{Request, Turn, Turns};
 use crate::base::job::Job;
 use crate::base::key_table::KeyTable;
+
+/// A client with more listings than this watches all keys instead, which costs writers less.
+const MAX_LISTINGS: usize = 32;
 
 /// The registry's state for a client that watches keys.
 struct Watcher {
@@ -25,6 +31,8 @@ pub struct Watches {
     /// The number of entries; at 0, the common case, changes cost nothing.
     active: AtomicUsize,
     watchers: KeyTable<Vec<Arc<Watcher>>>,
+    listings: RwLock<Vec<(Listing, Arc<Watcher>)>>,
+    listing_count: AtomicUsize,
     pub turns: Turns,
 }
 
@@ -34,6 +42,7 @@ pub struct Watch {
     watcher: Arc<Watcher>,
     keys: Vec<WatchedKey>,
     known: HashSet<(u16, Arc<[u8]>)>,
+    listings: Vec<Listing>,
     /// When the first of the watched values expires.
     expiry_ms: u64,
     turn: Option<Turn>,
@@ -53,6 +62,7 @@ impl Watch {
             watcher: Arc::new(Watcher { changed: AtomicBool::new(false), strict }),
             keys: Vec::new(),
             known: HashSet::default(),
+            listings: Vec::new(),
             expiry_ms: u64::MAX,
             turn: None,
             bytes: 0,
@@ -76,6 +86,19 @@ impl Watch {
         self.bytes += 2 * name.len() + 4 * size_of::<WatchedKey>();
     }
 
+    /// Watches the result of a listing from now on. Its transaction has to lock all shards.
+    pub fn add_listing(&mut self, mut listing: Listing) {
+        if self.listings.len() >= MAX_LISTINGS && !self.listings.contains(&listing) {
+            listing = Listing::of_everything(listing.db);
+        }
+        if !self.listings.contains(&listing) {
+            self.registry.listings.write().push((listing.clone(), Arc::clone(&self.watcher)));
+            self.registry.listing_count.fetch_add(1, Ordering::AcqRel);
+            self.registry.active.fetch_add(1, Ordering::AcqRel);
+            self.listings.push(listing);
+        }
+    }
+
     /// Memory of the keys, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
@@ -97,8 +120,14 @@ impl Watch {
     pub fn take_turn(&mut self, db: u16, keys: Args<'_>, request: Request) -> Option<Job> {
         let turns = &self.registry.turns;
         match &self.turn {
-            None if request.length_ms > 0 || turns.is_taken(db, keys, None) => {
-                self.turn = Some(turns.claim(db, keys, request));
+            None if request.length_ms > 0 => self.turn = Some(turns.claim(db, keys, request)),
+            None if turns.is_taken(db, keys, None) => {
+                // What it has read would be outdated when its turn begins.
+                if keys.iter().any(|key| self.known.contains(&(db, (*key).into()))) {
+                    mark([&self.watcher]);
+                } else {
+                    self.turn = Some(turns.claim(db, keys, request));
+                }
             }
             // Waiting for a second turn could deadlock, so it starts again and claims all its keys.
             Some(own)
@@ -125,6 +154,11 @@ impl Watch {
 impl Drop for Watch {
     fn drop(&mut self) {
         self.keys.iter().for_each(|key| self.registry.remove(key.db, &key.name, &self.watcher));
+        if !self.listings.is_empty() {
+            self.registry.listings.write().retain(|(_, it)| !Arc::ptr_eq(it, &self.watcher));
+            self.registry.listing_count.fetch_sub(self.listings.len(), Ordering::AcqRel);
+            self.registry.active.fetch_sub(self.listings.len(), Ordering::AcqRel);
+        }
         self.turn.iter().for_each(|turn| self.registry.turns.leave(turn.ticket));
     }
 }
@@ -151,15 +185,24 @@ fn mark<'w>(watchers: impl IntoIterator<Item = &'w Arc<Watcher>>) {
 impl Watches {
     /// A key of this database has been changed.
     #[inline]
-    pub fn changed(&self, space: u16, key: &[u8]) {
+    pub fn changed(&self, space: u16, key: &[u8], change: Change) {
         if self.active.load(Ordering::Acquire) > 0 {
             self.watchers.get(space, key, |watchers| mark(watchers));
+            self.break_listings(|listing| listing.is_changed_by(space, key, change));
+        }
+    }
+
+    fn break_listings(&self, is_changed: impl Fn(&Listing) -> bool) {
+        if self.listing_count.load(Ordering::Acquire) > 0 {
+            let listings = self.listings.read();
+            mark(listings.iter().filter(|(listing, _)| is_changed(listing)).map(|(_, it)| it));
         }
     }
 
     /// Any key may have been changed.
     pub fn break_all(&self) {
         self.watchers.for_each(|_, _, watchers| mark(watchers));
+        self.break_listings(|_| true);
     }
 
     /// The number of different keys that are watched.
@@ -204,5 +247,8 @@ impl Watches {
     /// key counts as changed if it exists before or afterwards.
     pub fn rearranged(&self, after: &[Option<u16>], has_key: &dyn Fn(u16, &[u8]) -> bool) {
         self.watchers.for_each_rearranged(after, has_key, |_, _, watchers| mark(watchers));
+        self.break_listings(|it| {
+            after.get(usize::from(it.db)).is_some_and(|to| *to != Some(it.db))
+        });
     }
 }
