@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::time;
 
+use super::upload_queue::UploadQueue;
 use crate::format::error::WriteError;
 use crate::log::counters::Counters;
 
@@ -20,6 +21,9 @@ use crate::log::counters::Counters;
 const DEMAND_LIFETIME: Duration = Duration::from_secs(1);
 /// While writers are paced, each grant covers their usable space divided by this.
 const PACED_PART: u64 = 4;
+/// What each grant leaves to [`Tier::Shrink`] while writers wait for the cloud tier: enough for
+/// many pops, and too little to keep the uploads from catching up.
+const MIN_SHRINK_HEADROOM: u64 = 64 << 10;
 
 /// The purpose of a write. Each tier may use space that the ones before it may not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,7 +63,7 @@ pub(crate) struct Grant {
     pub paced: bool,
     /// Uploads to the cloud tier are freeing space, so waiting for it does not time out.
     pub is_offloading: bool,
-    /// Bytes that ordinary writes may add before they wait for the cloud tier.
+    /// Bytes that clients may add before they wait for the cloud tier.
     pub headroom: Option<u64>,
     /// So little is left that refusing one ordinary write means refusing all.
     pub nearly_full: bool,
@@ -103,6 +107,7 @@ struct State {
     ends: [u64; TIERS],
     obtainable: u64,
     demands: [Option<Demand>; WAITING.len()],
+    upload_queue: UploadQueue,
 }
 
 impl State {
@@ -152,6 +157,7 @@ impl Admission {
             ends: [u64::MAX; TIERS],
             obtainable: u64::MAX,
             demands: Default::default(),
+            upload_queue: UploadQueue::default(),
         };
         Admission {
             limits: state.ends.map(AtomicU64::new),
@@ -255,6 +261,13 @@ impl Admission {
             Counters::add(&self.refused, 1);
             return Err(WriteError::Full);
         }
+        let waits_for_uploads =
+            if tier == Tier::Write { to <= self.spill_limit() } else { is_only_paced };
+        if waits_for_uploads && state.upload_queue.take_turn(tier, len) {
+            // The write may be admitted again, or in parts, before it is appended.
+            self.limits[tier as usize].fetch_max(to, Ordering::Relaxed);
+            return Ok(());
+        }
         self.stalled.store(true, Ordering::Release);
         drop(state);
         Counters::add(&self.delayed, 1);
@@ -336,8 +349,15 @@ impl Admission {
         }
         self.spill_limit.store(limits[write], Ordering::Relaxed);
         if let Some(headroom) = grant.headroom {
-            limits[write] = limits[write].min(grant.position.saturating_add(headroom));
+            // A new expiry logs a short value again. Unlimited, that would leave others no headroom.
+            for (tier, least) in [(Tier::Write, 0), (Tier::Shrink, MIN_SHRINK_HEADROOM)] {
+                let limit = &mut limits[tier as usize];
+                *limit = grant.position.saturating_add(headroom.max(least)).min(*limit);
+            }
         }
+        // The engine's own work uses `Shrink`, and the uploads may be waiting for that work.
+        let is_open = |tier| tier == Tier::Shrink || grant.headroom != Some(0);
+        state.upload_queue.give_turns(is_open, |asked_at| self.is_abandoned(asked_at));
         self.limits.iter().zip(limits).for_each(|(to, limit)| to.store(limit, Ordering::Relaxed));
     }
 
@@ -467,6 +487,46 @@ mod tests {
         assert_eq!(admission.spill_limit(), 5000);
         admission.revoke();
         assert_eq!(admission.spill_limit(), 0);
+    }
+
+    #[test]
+    fn new_expiries_are_slowed_but_not_stopped_by_the_cloud_tier() {
+        let admission = admission();
+        let _not_abandoned = admission.begin_slow_write();
+        let waiting = || Grant { headroom: Some(0), ..grant(1 << 20, 0) };
+        admission.grant(&waiting());
+        assert_eq!(ask(&admission, Tier::Shrink, 50, 0), Ok(()));
+        assert_eq!(ask(&admission, Tier::Shrink, 100_000, 0), Err(WriteError::Busy));
+        assert_eq!(ask(&admission, Tier::Delete, 100_000, 0), Ok(()));
+        admission.grant(&waiting());
+        assert_eq!(ask(&admission, Tier::Shrink, 100_000, 0), Ok(()));
+    }
+
+    #[test]
+    fn a_write_that_has_waited_for_uploads_passes_although_others_took_the_headroom() {
+        let admission = admission();
+        let _not_abandoned = admission.begin_slow_write();
+        let with = |headroom| Grant { headroom: Some(headroom), ..grant(1 << 20, 0) };
+        for _ in 0..3 {
+            admission.grant(&with(0));
+            assert_eq!(ask(&admission, Tier::Write, 5000, 0), Err(WriteError::Busy));
+        }
+        admission.grant(&with(100));
+        admission.grant(&with(0));
+        assert_eq!(ask(&admission, Tier::Write, 6000, 0), Err(WriteError::Busy));
+        assert_eq!(ask(&admission, Tier::Write, 5000, 0), Ok(()));
+        admission.grant(&with(0));
+        assert_eq!(ask(&admission, Tier::Write, 5000, 0), Err(WriteError::Busy));
+    }
+
+    #[test]
+    fn a_turn_does_not_admit_a_write_that_the_disk_cannot_take() {
+        let admission = admission();
+        let _not_abandoned = admission.begin_slow_write();
+        admission.grant(&Grant { headroom: Some(0), ..grant(1 << 20, 0) });
+        assert_eq!(ask(&admission, Tier::Write, 5000, 0), Err(WriteError::Busy));
+        admission.grant(&Grant { headroom: Some(100), ..grant(4000, 0) });
+        assert_eq!(ask(&admission, Tier::Write, 5000, 0), Err(WriteError::Busy));
     }
 
     #[test]

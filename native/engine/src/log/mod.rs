@@ -45,6 +45,7 @@ mod slow_commits;
 mod space;
 mod syncs;
 mod tail;
+mod upload_queue;
 mod waiters;
 mod wakeup;
 mod writer;
