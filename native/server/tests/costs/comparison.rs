@@ -51,6 +51,8 @@ impl Case<'_> {
                 Scenario::Value(subject, _) if subject.has_scattered_cells => 64 << 10,
                 // The smaller value's pages do not fill one block of its directory.
                 Scenario::Value(_, Storage::Paged) => 16 << 10,
+                // In the smaller value, it may draw from the chunk that the change has copied.
+                _ if self.example.name.starts_with("SPOP") => 8 << 10,
                 _ => 2 << 10,
             },
             Count::BytesLogged => 64,
