@@ -36,7 +36,7 @@ defmodule FerricStore.Embedded do
   def command(arguments, target) do
     {group, target} = Keyword.pop(target, :group)
 
-    case {Keyword.pop(target, :once), group} do
+    case {Once.pop(target), group} do
       {{nil, target}, nil} -> at(target, &Raw.run(&1, binaries(arguments)))
       {{nil, target}, group} -> at(target, &Raw.run_on(&1, group, binaries(arguments)))
       {{once, target}, nil} -> at(target, &Once.run(&1, once, binaries(arguments)))
@@ -49,7 +49,7 @@ defmodule FerricStore.Embedded do
   def execute(arguments, target) do
     case :lists.keytake(:once, 1, target) do
       false -> execute_plain(arguments, target)
-      {:value, {:once, nil}, target} -> execute(arguments, target)
+      {:value, {:once, none}, target} when none in [nil, false] -> execute(arguments, target)
       {:value, _once, _others} -> command(arguments, target)
     end
   end

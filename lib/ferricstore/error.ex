@@ -69,7 +69,7 @@ defmodule FerricStore.Error do
 
     case {Table.class(message), Table.name(message), known} do
       {:unknown_outcome, _name, _known} -> :unknown_outcome
-      {_class, :turn_overrun, _known} -> :conflict
+      {_class, name, _known} when name in [:turn_overrun, :slow_listing] -> :conflict
       {_class, name, _known} when name in [:stopped, :conflict, :id_reused] -> name
       {_class, _name, {reason, _beginnings}} -> reason
       {:unavailable, _name, nil} -> :unavailable

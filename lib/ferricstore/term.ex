@@ -169,8 +169,11 @@ defmodule FerricStore.Term do
 
   An update is a [transaction](`FerricStore.transaction/2`), or a part of the enclosing one. `fun` runs
   again after a conflict, and its own calls to the same store and database are committed with it.
-  `FerricStore.rollback/2` in `fun` ends the enclosing transaction. Without one, the update writes
-  nothing and returns `{:error, reason}`.
+  `FerricStore.rollback/2` in `fun` ends the enclosing transaction.
+
+  Without one, a rollback writes nothing and returns `{:error, reason}`. The writes of `fun` then
+  return `:queued` and cause no conflict, and its reads do not see them. If one of them fails, the
+  update raises and writes nothing.
 
       iex> for _ <- 1..2, do: FerricStore.Term.update("seen", [:first], &[:next | &1])
       [[:first], [:next, :first]]
@@ -215,7 +218,7 @@ defmodule FerricStore.Term do
     key = bytes(key)
 
     {expiry, target} = Argument.options(Terms.without_trust(options), [:ex, :px, :exat, :pxat])
-    {once, target} = Keyword.pop(target, :once)
+    {once, target} = Once.pop(target)
     check_expiry!(expiry)
 
     step = fn bytes ->

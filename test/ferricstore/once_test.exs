@@ -86,6 +86,23 @@ defmodule FerricStore.OnceTest do
                {:ok, :first}
     end
 
+    test "is turned off by false, and needs more than true", %{at: at} do
+      body = &FerricStore.incr("n", store: &1)
+      assert for(_ <- 1..2, do: FerricStore.incr("n", [once: false] ++ at)) == [1, 2]
+      assert FerricStore.transaction(body, [once: false] ++ at) == {:ok, 3}
+      assert FerricStore.transaction(body, [once: false] ++ at) == {:ok, 4}
+      assert_raise ArgumentError, fn -> FerricStore.incr("n", [once: true] ++ at) end
+    end
+
+    test "stores a short form so that a call without its qualifier finds it", %{at: at} do
+      assert FerricStore.incr("n", [once: {"first", 600}] ++ at) == 1
+      assert FerricStore.command(~w(ONCE first 600 INCR n), at) == 1
+      2 = FerricStore.command(~w(ONCE second 600 INCR n), at)
+      retry = fn -> FerricStore.incr("n", once: {"second", 600}) end
+      assert FerricStore.transaction(retry, at) == {:ok, :queued}
+      assert FerricStore.get("n", at) == "2"
+    end
+
     test "inside a transaction uses its id only if that commits", %{at: at} do
       calls = [
         &FerricStore.incr("n", &1),

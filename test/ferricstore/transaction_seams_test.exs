@@ -65,8 +65,9 @@ defmodule FerricStore.TransactionSeamsTest do
       :ok = FerricStore.mset(%{history: "text"}, at)
       :ok = Term.put(:balance, 100, at)
       debit = &(FerricStore.rpush(:history, -10, at) && &1 - 10)
+      after_wait = &(FerricStore.command(~w(WAIT 0 0), at) && debit.(&1))
 
-      for once <- [nil, "id"] do
+      for {once, debit} <- [{nil, debit}, {"id", debit}, {nil, after_wait}] do
         error = assert_raise Error, fn -> Term.update(:balance, 0, debit, [once: once] ++ at) end
         assert {error.reason, Term.get(:balance, at)} == {:wrong_type, 100}
       end
@@ -80,9 +81,32 @@ defmodule FerricStore.TransactionSeamsTest do
         {FerricStore.incr("n", at), FerricStore.command(~w(CONFIG SET timeout 7), at)}
       end
 
-      assert Term.get_and_update("key", fun, at) == 1
+      assert Term.get_and_update("key", fun, at) == :queued
       assert Term.get("key", at) == :queued
       assert FerricStore.command(~w(CONFIG GET timeout), at) == %{"timeout" => "7"}
+    end
+
+    test "does not conflict over a key that its function only writes", %{at: at} do
+      fun = fn nil ->
+        :queued = FerricStore.incr("hot", at)
+        {elsewhere(fn -> FerricStore.incr("hot", at) end), :done}
+      end
+
+      assert Term.get_and_update("key", fun, at) == 1
+      assert FerricStore.get("hot", at) == "2"
+    end
+
+    test "that runs again does not repeat a write in another store's transaction", %{at: at} do
+      other = [store: start_store(data_dir: :memory)]
+
+      fun = fn _old ->
+        if run_number() == 1, do: elsewhere(fn -> Term.put("key", 1, other) end)
+        {FerricStore.incr("fee", at), :done}
+      end
+
+      body = fn _tx -> Term.get_and_update("key", fun, other) end
+      assert FerricStore.transaction(body, at) == {:ok, 1}
+      assert {Process.get(:runs), FerricStore.get("fee", at)} == {2, "1"}
     end
 
     test "works without previews, as under a leader of release 0.4" do
@@ -128,6 +152,38 @@ defmodule FerricStore.TransactionSeamsTest do
       assert attempts(at, after_write, add.("u4", "ada")) == {2, 3}
       undone = &FerricStore.transaction(fn tx -> {:error, after_write.(tx)} end, store: &1)
       assert attempts(at, undone, add.("u5", "ada")) == {2, {:error, 4}}
+    end
+
+    test "is repeated after each of many writes only if its index has changed", %{at: at} do
+      :ok = FerricStore.create_index("users", [mail: :tag], [prefix: "user:"] ++ at)
+
+      import_all = fn tx ->
+        for n <- 1..100 do
+          FerricStore.hset("user:#{n}", %{mail: n}, store: tx)
+          FerricStore.search("users", "@mail:{#{n}}", store: tx).total
+        end
+      end
+
+      ones = List.duplicate(1, 100)
+      assert attempts(at, import_all, fn -> FerricStore.incr("other", at) end) == {1, ones}
+      stats = FerricStore.command(~w(INFO commandstats), at)
+      [_, calls] = Regex.run(~r/cmdstat_ft.search:calls=(\d+)/i, stats)
+      assert String.to_integer(calls) == 3 * 100
+      add = fn -> FerricStore.hset("user:x", %{mail: "x"}, at) end
+      assert attempts(at, import_all, add) == {2, ones}
+    end
+
+    test "draws the same sample at the commit", %{at: at} do
+      :ok = FerricStore.create_index("numbers", [n: :numeric], at)
+      for n <- 1..50, do: 1 = FerricStore.hset(n, %{n: n}, at)
+      query = ~w(FT.AGGREGATE numbers * GROUPBY 0 REDUCE RANDOM_SAMPLE 2 @n 5)
+      assert {1, _sample} = attempts(at, &FerricStore.command(&1, query), fn -> :ok end)
+    end
+
+    test "is a look at a consumer group", %{at: at} do
+      FerricStore.pipeline!([~w(XADD s 1 a b), ~w(XGROUP CREATE s g 0)], at)
+      deliver = fn -> FerricStore.command(~w(XREADGROUP GROUP g c STREAMS s >), at) end
+      assert attempts(at, &hd(FerricStore.command(&1, ~w(XPENDING s g))), deliver) == {2, 1}
     end
 
     test "is a script that reads keys that it has not declared", %{at: at} do

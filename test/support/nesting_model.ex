@@ -36,6 +36,9 @@ defmodule FerricStore.Test.NestingModel do
   defp step({:incr, store, key, id}, state),
     do: once(state, store, id, &command(&1, store, fn data -> increment(data, key) end))
 
+  defp step({:queue, store, key}, state),
+    do: command(state, store, &{:queued, elem(increment(&1, key), 1)})
+
   defp step({:fail, store}, %{open: open} = state) when is_map_key(open, store),
     do: {{:ok, {:error, :wrong_type}}, put_in(state.open[store].failed?, true)}
 

@@ -61,12 +61,12 @@ defmodule FerricStore.Test.RandomNesting do
   defp decode(digits), do: String.to_integer(digits)
 
   defp program(number) do
-    context = %{depth: 1, round: div(number, 10), stores: [:a, :b]}
+    context = %{depth: 1, round: div(number, 10), stores: [:a, :b], modes: %{}}
 
     case Enum.random([:once, :once, :failing, :timed]) do
       :timed ->
         context = Map.merge(context, %{flavor: :timed, stores: [:a]})
-        steps = steps(%{context | depth: 2})
+        steps = steps(%{context | depth: 2, modes: %{a: :previewed}})
         {[{:transaction, :a, id(:transaction, context), false, steps, :ok}], Enum.random(0..12)}
 
       flavor ->
@@ -76,9 +76,30 @@ defmodule FerricStore.Test.RandomNesting do
 
   defp steps(context), do: for(_step <- 1..Enum.random(1..3), do: draw(context))
 
-  defp draw(%{depth: depth, flavor: flavor} = context) do
-    {store, key} = {Enum.random(context.stores), Enum.random(@counters)}
+  # The function of an update sees results only in a transaction of its own.
+  defp draw(context) do
+    store = Enum.random(context.stores)
+
+    case {context.modes[store], Enum.random(1..4)} do
+      {:updating, 1} ->
+        {:queue, store, Enum.random(@counters)}
+
+      {:updating, 2} when context.flavor != :timed ->
+        {:rollback, store}
+
+      {:updating, _other} ->
+        step = draw(put_in(context.modes[store], :previewed), store)
+        {:transaction, store, nil, false, [step], :ok}
+
+      _none_or_previewed ->
+        draw(context, store)
+    end
+  end
+
+  defp draw(%{depth: depth, flavor: flavor} = context, store) do
+    key = Enum.random(@counters)
     inner = fn -> steps(%{context | depth: depth + 1}) end
+    inside = &steps(%{context | depth: depth + 1, modes: Map.put_new(context.modes, store, &1)})
     nesting = if depth < @depth, do: ~w(transaction transaction transaction update update fetch)a
     control = if depth < @depth and flavor != :timed, do: ~w(rescue rescue lock special)a
     others = if flavor != :timed, do: ~w(task_reads task_writes rollback raise special)a
@@ -90,10 +111,10 @@ defmodule FerricStore.Test.RandomNesting do
       :transaction ->
         conflict? = flavor == :once and Enum.random(1..4) == 1
         ending = Enum.random([:ok, :ok, :error])
-        {:transaction, store, id(:transaction, context), conflict?, inner.(), ending}
+        {:transaction, store, id(:transaction, context), conflict?, inside.(:previewed), ending}
 
       :update ->
-        {:update, store, "updated#{depth}", id(:update, context), inner.()}
+        {:update, store, "updated#{depth}", id(:update, context), inside.(:updating)}
 
       :fetch ->
         {:fetch, store, "fetched#{depth}:#{context.round}", inner.()}
@@ -149,6 +170,7 @@ defmodule FerricStore.Test.RandomNesting do
   defp step({:get, store, key}, stores), do: decode(FerricStore.get!(key, at(stores, store)))
   defp step({:delete, store, key}, stores), do: FerricStore.del!(key, at(stores, store))
   defp step({:incr, store, key, id}, stores), do: FerricStore.incr!(key, at(stores, store, id))
+  defp step({:queue, store, key}, stores), do: FerricStore.incr!(key, at(stores, store))
   defp step({:fail, store}, stores), do: reason(FerricStore.incr("list", at(stores, store)))
   defp step({:rollback, nil}, _stores), do: FerricStore.rollback(:undone)
   defp step({:rollback, store}, stores), do: FerricStore.rollback(:undone, at(stores, store))

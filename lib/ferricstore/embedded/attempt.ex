@@ -7,12 +7,12 @@ defmodule FerricStore.Embedded.Attempt do
 
     * `:previewed` - the store says at once what each command replies after the earlier ones
       (native/executor/src/execution/preview.rs), and any error fails the attempt
-    * `:updating` - the same for the function of an update, which may also handle a failed read, and
-      run a command that cannot be previewed
     * `:queued` - writes return `:queued`, and reads do not see them
+    * `:updating` - the same for the function of an update, whose writes must not conflict. They are
+      previewed only when a nested transaction has to see them
   """
 
-  alias FerricStore.Embedded.{CommandKind, Scope, Session}
+  alias FerricStore.Embedded.{CommandKind, Levels, Scope, Session}
   alias FerricStore.Error.Table
   alias FerricStore.{Native, Transaction}
 
@@ -24,9 +24,10 @@ defmodule FerricStore.Embedded.Attempt do
   @type write :: pos_integer() | {:ok, term()}
 
   @typedoc """
-  `queue` has the commands for the commit, last first, and `writes` counts those that the store has
-  previewed. `flushed` is the last step that has written all keys. `lists?` is set by a read of keys
-  that it does not name. After a `failure`, the attempt cannot commit.
+  `queue` has the commands for the commit, last first. `writes` counts those that the store has
+  previewed, and `unseen` the last ones that it has not been shown. `flushed` is the last step that has
+  written all keys. `lists?` is set by a read of keys that it does not name. After a `failure`, the
+  attempt cannot commit.
   """
   @type t :: %{
           id: reference(),
@@ -34,6 +35,7 @@ defmodule FerricStore.Embedded.Attempt do
           steps: non_neg_integer(),
           queue: [command()],
           writes: non_neg_integer(),
+          unseen: non_neg_integer(),
           written: %{binary() => write()},
           flushed: pos_integer() | nil,
           keys: [binary()],
@@ -47,14 +49,14 @@ defmodule FerricStore.Embedded.Attempt do
   @doc "Begins an attempt that watches `keys` already."
   @spec begin(Scope.site(), mode(), [binary()]) :: :ok
   def begin(site, mode, keys) do
-    writes = %{queue: [], writes: 0, written: %{}, flushed: nil}
+    writes = %{queue: [], writes: 0, unseen: 0, written: %{}, flushed: nil}
     attempt = %{id: make_ref(), mode: mode, steps: 0, keys: keys, lists?: false, failure: nil}
     Process.put(key(site), Map.merge(attempt, writes))
     :ok
   end
 
   @doc "Returns the calling process's attempt at a site, if it has one."
-  @spec get(Scope.site() | Transaction.t()) :: t() | nil
+  @spec get(Scope.site() | Transaction.t() | Levels.t()) :: t() | nil
   def get(site), do: Process.get(key(site))
 
   @doc "Ends the attempt, and returns it."
@@ -62,9 +64,9 @@ defmodule FerricStore.Embedded.Attempt do
   def finish(site), do: Process.delete(key(site))
 
   @doc "Discards the writes since `get/1` has returned `earlier`."
-  @spec rewind(Scope.site(), t()) :: :ok
+  @spec rewind(Scope.site() | Levels.t(), t()) :: :ok
   def rewind(site, earlier),
-    do: change(site, &Map.merge(&1, Map.take(earlier, [:queue, :writes, :written, :flushed])))
+    do: change(site, &Map.merge(&1, Map.take(earlier, ~w(queue writes unseen written flushed)a)))
 
   @doc "Runs `fun` in the mode `:previewed`. Raises if writes are queued, and says that `what` cannot be."
   @spec previewed(Scope.site(), String.t(), (() -> result)) :: result when result: term()
@@ -78,16 +80,39 @@ defmodule FerricStore.Embedded.Attempt do
 
     try do
       change(site, &%{&1 | mode: :previewed})
+      preview_unseen(site)
       fun.()
     after
       change(site, &%{&1 | mode: mode})
     end
   end
 
-  @doc "Saves the preview of the attempt's last write if it is the only one, and so atomic anyway."
-  @spec expect_last_write(Scope.site()) :: :ok
-  def expect_last_write(site),
-    do: change(site, &if(&1.queue == [], do: %{&1 | mode: :queued}, else: &1))
+  defp preview_unseen(site) do
+    %{queue: queue, unseen: count} = get(site)
+
+    with true <- count > 0, {:ok, place} <- fail(site, Scope.place(site, :shared)) do
+      {unseen, seen} = Enum.split(queue, count)
+      change(site, &%{&1 | queue: seen, unseen: 0})
+      for command <- Enum.reverse(unseen), do: take(site, place, command)
+    end
+  end
+
+  @doc "Makes the commit write nothing if one of the writes without a preview fails."
+  @spec make_strict(Scope.site()) :: :ok | error()
+  def make_strict(site) do
+    with %{unseen: count, keys: keys, failure: nil} when count > 0 <- get(site),
+         {:ok, place} <- fail(site, Scope.place(site, :shared)) do
+      case call(place, ["FERRICSTORE.PREVIEW", List.first(keys, ""), "0", "STRICT"]) do
+        # A leader of release 0.5 or earlier applies the other writes, as it always has.
+        {:error, "ERR unknown command" <> _} -> :ok
+        {:error, _message} = error -> refused(site, error)
+        :ok -> :ok
+      end
+    else
+      %{} -> :ok
+      error -> error
+    end
+  end
 
   @doc "Returns the value that stands for a level of the attempt."
   @spec transaction(Scope.site(), reference()) :: Transaction.t()
@@ -172,11 +197,11 @@ defmodule FerricStore.Embedded.Attempt do
       {:query, _mode} ->
         query(site, place, command)
 
-      {kind, :queued} ->
-        read_or_queue(site, place, command, kind)
+      {kind, :previewed} ->
+        settle(site, command, kind, preview(site, place, command, kind))
 
-      {kind, mode} ->
-        settle(site, place, command, {kind, mode}, preview(site, place, command, kind))
+      {kind, _mode} ->
+        read_or_queue(site, place, command, kind)
     end
   end
 
@@ -212,17 +237,16 @@ defmodule FerricStore.Embedded.Attempt do
   defp unnamed_keys?([name | _arguments], named),
     do: named == [] or String.upcase(name, :ascii) in @indirect
 
-  defp settle(_site, _place, _command, {:read, :updating}, [reply, _writes]), do: reply
-
-  defp settle(site, _place, command, {kind, _mode}, [reply, _writes]) do
+  defp settle(site, command, kind, [reply, _writes]) do
     if kind != :read, do: enqueue(site, command)
     fail(site, reply)
   end
 
-  defp settle(site, _place, _command, _kind, nil), do: restart(site)
+  defp settle(site, _command, _kind, nil), do: restart(site)
+  defp settle(site, _command, _kind, error), do: refused(site, error)
 
   # A preview has no effect, so its outcome is never in doubt.
-  defp settle(site, place, command, {kind, mode}, {:error, message} = error) do
+  defp refused(site, error) do
     case Table.name(error) do
       name when name in [:leader_changed, :deposed] ->
         restart(site)
@@ -237,24 +261,17 @@ defmodule FerricStore.Embedded.Attempt do
         fail(site, {:error, "MISCONF the reply depends on a write that cannot be synced"})
 
       _other ->
-        if mode == :updating and Table.class(message) == :refused,
-          do: run_without_preview(site, place, command, kind),
-          else: fail(site, explain(error))
+        fail(site, explain(error))
     end
   end
 
   defp explain({:error, "ERR unknown command 'FERRICSTORE.PREVIEW'" <> _}),
     do: {:error, "ERR this form of transaction needs a leader of release 0.5 or later"}
 
+  defp explain({:error, "ERR 'once' cannot be part of" <> _ = message}),
+    do: {:error, message <> "; once: in a transaction needs a leader of release 0.6 or later"}
+
   defp explain(error), do: error
-
-  # Updates also work under a leader of release 0.4 or earlier, which has no previews.
-  defp run_without_preview(site, place, command, :read), do: read(site, place, command)
-
-  defp run_without_preview(site, place, command, kind) do
-    change(site, &%{&1 | mode: :queued})
-    read_or_queue(site, place, command, kind)
-  end
 
   # The function must not go on with what it has read, which may be a state that never existed.
   @spec restart(Scope.site()) :: no_return()
@@ -263,19 +280,24 @@ defmodule FerricStore.Embedded.Attempt do
     throw({__MODULE__, :conflict})
   end
 
-  defp read_or_queue(site, _place, command, :write), do: enqueue(site, command)
+  defp read_or_queue(site, _place, command, :write), do: enqueue_unseen(site, command)
 
   defp read_or_queue(site, place, command, :script),
-    do: with(:ok <- fail(site, check_script(place, command)), do: enqueue(site, command))
+    do: with(:ok <- fail(site, check_script(place, command)), do: enqueue_unseen(site, command))
 
   # Only a preview makes the commit validate keys that a read does not name.
   defp read_or_queue(site, place, command, :read) do
     case unnamed_keys?(command, Native.command_keys(command)) and
            preview(site, place, command, :read) do
       [reply, _writes] -> reply
-      {:error, "TIMEOUT" <> _} = error -> settle(site, place, command, {:read, :queued}, error)
+      {:error, "TIMEOUT" <> _} = error -> refused(site, error)
       _named_or_refused -> read(site, place, command)
     end
+  end
+
+  defp enqueue_unseen(site, command) do
+    change(site, &%{&1 | unseen: &1.unseen + 1})
+    enqueue(site, command)
   end
 
   defp read(site, place, command) do

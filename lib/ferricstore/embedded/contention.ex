@@ -35,8 +35,11 @@ defmodule FerricStore.Embedded.Contention do
   @shortest_turn_ms 1_000
   @longest_turn_ms 30_000
 
+  # No turn protects a longer transaction that has listed keys, so it gives up after so many runs.
+  @slow_listing_attempts 10
+
   # A function that waits for a writer who waits for its turn takes as long as that turn, whatever
-  # its length. Each overrun doubles how long all other writers wait.
+  # its length. So the attempt after an overrun has no turn, and shows how long the function takes.
   @max_overruns 3
 
   @doc "The state before the first attempt, which watches these keys from its beginning."
@@ -53,10 +56,10 @@ defmodule FerricStore.Embedded.Contention do
   @spec after_conflict(t(), Attempt.t(), non_neg_integer()) :: {:ok, t()} | {:error, String.t()}
   def after_conflict(state, attempt, ran_ms) do
     conflicts = state.conflicts + 1
-    overruns = state.overruns + if(overrun?(state, attempt, ran_ms), do: 1, else: 0)
-
-    exclusive =
-      if outlasts?(ran_ms, @shortest_turn_ms), do: 0, else: exclusive(conflicts, attempt)
+    overrun? = overrun?(state, attempt, ran_ms)
+    overruns = state.overruns + if(overrun?, do: 1, else: 0)
+    slow? = outlasts?(ran_ms, @shortest_turn_ms)
+    exclusive = if slow?, do: 0, else: exclusive(conflicts, attempt)
 
     cond do
       conflicts == @attempts ->
@@ -64,6 +67,9 @@ defmodule FerricStore.Embedded.Contention do
 
       overruns == @max_overruns ->
         Table.error(:turn_overrun)
+
+      slow? and attempt.lists? and conflicts >= @slow_listing_attempts ->
+        Table.error(:slow_listing)
 
       true ->
         # A pause may avoid the writes of other clients.
@@ -75,8 +81,8 @@ defmodule FerricStore.Embedded.Contention do
         {:ok,
          %{
            conflicts: conflicts,
-           keys: keys,
-           claim_ms: 2 * ran_ms + 1,
+           keys: if(overrun?, do: [], else: keys),
+           claim_ms: if(overrun?, do: 0, else: 2 * ran_ms + 1),
            exclusive: exclusive,
            furthest: max(state.furthest, attempt.steps),
            overruns: overruns

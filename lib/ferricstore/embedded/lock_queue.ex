@@ -12,6 +12,9 @@ defmodule FerricStore.Embedded.LockQueue do
   # The first helper looks again after this time, in case a failover has lost its message.
   @longest_wait_ms 5_000
 
+  # A first waiter that does not try for so long loses its place, because it blocks the others.
+  @longest_try_ms 1_000
+
   # The pause between attempts while the key cannot be tracked.
   @pause_ms 50
 
@@ -101,6 +104,8 @@ defmodule FerricStore.Embedded.LockQueue do
 
       {:DOWN, _monitor, :process, _pid, _reason} ->
         :ended
+    after
+      @longest_try_ms -> :ended
     end
   end
 

@@ -3,7 +3,7 @@ defmodule FerricStore.Embedded.Once do
   Expresses the `:once` option, and HTTP's `Idempotency-Key`, with the `ONCE` command.
   """
 
-  alias FerricStore.Embedded.{Attempt, OnceId, Optimistic, Sandbox, Scope, Terms}
+  alias FerricStore.Embedded.{Attempt, OnceId, Optimistic, Sandbox, Scope, Session, Terms}
   alias FerricStore.Error.Table
 
   @type option :: OnceId.option()
@@ -13,29 +13,52 @@ defmodule FerricStore.Embedded.Once do
   # What a transaction writes depends on what it has read, so its commands cannot identify it.
   @transaction "FerricStore.transaction/2"
 
-  @doc """
-  Calls `fun` with the id of an option. If the store refuses its qualifier, calls it again without
-  that, because an earlier release may have stored the id or may be the leader.
-  """
+  @doc "Removes the `:once` option. `false` stands for none, as in `once: retry? && id`."
+  @spec pop(keyword()) :: {option() | nil, keyword()}
+  def pop(options) do
+    case Keyword.pop(options, :once) do
+      {true, _others} -> raise ArgumentError, "once: needs an id, as in once: [id: order.id]"
+      {once, others} -> {once || nil, others}
+    end
+  end
+
+  @doc "Calls `fun` with the id of an option, without its qualifier if the leader knows none."
   @spec with_id(Scope.site(), option(), (t() -> result)) :: result when result: term()
   def with_id(site, option, fun) do
     {id, seconds, qualifier} = OnceId.parse(option)
     # In a sandbox, each test has ids of its own.
     lease = Sandbox.lease(site.parts.sandbox, site.database)
     id = if lease, do: digest([lease, id]), else: id
-    outcome = fun.({id, seconds, qualifier})
+    {once, unqualified} = {{id, seconds, qualifier}, {id, seconds, ""}}
 
-    if qualifier != "" and qualifier_refused?(outcome) and not Scope.transaction?(site),
-      do: fun.({id, seconds, ""}),
-      else: outcome
+    cond do
+      qualifier == "" or not site.parts.clustered ->
+        fun.(once)
+
+      # A refusal would end the transaction.
+      Scope.transaction?(site) ->
+        fun.(if qualifier_refused?(call_aside(site, mark(once))), do: unqualified, else: once)
+
+      true ->
+        outcome = fun.(once)
+        if qualifier_refused?(outcome), do: fun.(unqualified), else: outcome
+    end
   end
 
-  defp qualifier_refused?({:error, message}) do
-    Table.name(message) == :id_reused or
-      String.starts_with?(message, ["ERR the seconds of ONCE", "EXECABORT"])
-  end
+  defp qualifier_refused?({:error, message}),
+    do: String.starts_with?(message, ["ERR the seconds of ONCE", "ERR syntax error", "EXECABORT"])
 
   defp qualifier_refused?(_outcome), do: false
+
+  defp call_aside(site, command) do
+    place = Session.connect(site.store, site.handle, site.database)
+
+    try do
+      elem(Session.call(place, command), 0)
+    after
+      Session.close(place)
+    end
+  end
 
   @doc "Returns the command that runs `command` once."
   @spec wrap(t(), command()) :: command()
@@ -43,18 +66,15 @@ defmodule FerricStore.Embedded.Once do
 
   @doc "Returns the first command of a transaction that is to run once."
   @spec mark(t()) :: command()
-  def mark({id, seconds, ""}), do: ["ONCE", id, seconds]
-  def mark({id, seconds, qualifier}), do: ["ONCE", id, seconds <> "/" <> qualifier]
+  def mark({id, seconds, qualifier}), do: ["ONCE", id, seconds <> qualifier]
 
   @doc "Same as `mark/1`, for a transaction that is identified by `request`, not by its commands."
   @spec mark(t(), binary()) :: command()
-  def mark({id, seconds, qualifier}, request),
-    do: ["ONCE", id, seconds, "FOR", request <> qualifier]
+  def mark(once, request), do: mark(once) ++ ["FOR", request]
 
   @doc "Returns the command that looks up the replies of such a transaction."
   @spec lookup(t(), binary()) :: command()
-  def lookup({id, _seconds, qualifier}, request),
-    do: ["FERRICSTORE.ONCE", "GET", id, request <> qualifier]
+  def lookup({id, _seconds, _qualifier}, request), do: ["FERRICSTORE.ONCE", "GET", id, request]
 
   @doc """
   Returns the command that precedes a pipeline. It fails if the id has been used for another
@@ -100,7 +120,9 @@ defmodule FerricStore.Embedded.Once do
       if List.last(replies) == bytes, do: {:ok, result}, else: result(site, replies)
     end
 
-    unless_stored(site, identified(&lookup/2, once, key), fn ->
+    qualifier = List.delete([elem(once, 2)], "")
+
+    unless_stored(site, identified(&lookup/2, once, key) ++ qualifier, fn ->
       Optimistic.run(site, Map.merge(plan, %{body: body, committed: committed}))
     end)
   end

@@ -4,8 +4,7 @@ defmodule FerricStore.Embedded.OnceId do
 
   Earlier releases made one id of different terms: `{:payment, 17}` is `"payment"` for 17 seconds,
   and a list is iodata. Those terms keep their ids, so that a retry finds what such a release has
-  stored. They also get a qualifier, which is part of the request, so the store refuses another term
-  with the same id.
+  stored. They also get a qualifier, by which the store refuses another term with the same id.
   """
 
   alias FerricStore.Embedded.{Argument, TermKey}
@@ -93,5 +92,6 @@ defmodule FerricStore.Embedded.OnceId do
     end
   end
 
-  defp qualifier(spelling), do: Base.encode64(binary_part(:crypto.hash(:sha256, spelling), 0, 12))
+  defp qualifier(spelling),
+    do: "/" <> Base.encode64(binary_part(:crypto.hash(:sha256, spelling), 0, 12))
 end

@@ -64,9 +64,9 @@ defmodule FerricStore.Embedded.Optimistic do
     body = fn _level ->
       if unseen_write(site, key), do: refuse_own_write!(key)
 
-      with reply when not is_tuple(reply) <- Scope.run(site, read) do
-        {result, commands} = decide.(reply)
-        if outermost? and match?([_only], commands), do: Attempt.expect_last_write(site)
+      with reply when not is_tuple(reply) <- Scope.run(site, read),
+           {result, commands} = decide.(reply),
+           :ok <- if(outermost?, do: Attempt.make_strict(site), else: :ok) do
         commands |> Enum.map(&Scope.run(site, &1)) |> Enum.find(result, &match?({:error, _}, &1))
       end
     end
@@ -85,7 +85,7 @@ defmodule FerricStore.Embedded.Optimistic do
   @spec unseen_write(Scope.site(), binary()) :: Attempt.write() | nil
   def unseen_write(site, key) do
     case Attempt.get(site) do
-      %{mode: :queued} = attempt -> Attempt.last_write(attempt, key)
+      %{mode: mode} = attempt when mode != :previewed -> Attempt.last_write(attempt, key)
       _none_or_previewed -> nil
     end
   end
@@ -169,11 +169,14 @@ defmodule FerricStore.Embedded.Optimistic do
 
   defp retry(site, plan, contention) do
     levels = Levels.all()
+    enclosing = Enum.map(levels, &{&1, Attempt.get(&1)})
 
     with {:ok, place} <- Scope.place(site, :shared),
          {:conflict, attempt, ran_ms} <- attempt(site, place, plan, contention),
          # A rollback of an enclosing transaction may have rested on what this attempt has read.
          :ok <- Levels.restore(levels),
+         # The next attempt repeats its writes to the transactions of other stores.
+         :ok <- Enum.each(enclosing, fn {level, earlier} -> Attempt.rewind(level, earlier) end),
          {:ok, contention} <- Contention.after_conflict(contention, attempt, ran_ms) do
       if Deadline.passed?(), do: timed_out(), else: retry(site, plan, contention)
     end
@@ -193,10 +196,8 @@ defmodule FerricStore.Embedded.Optimistic do
 
       attempt = Attempt.finish(site)
 
-      with :conflict <- conclude(site, place, plan, attempt, outcome) do
-        # How the attempt began decides about its turn.
-        {:conflict, %{attempt | mode: plan.mode}, System.monotonic_time(:millisecond) - began_ms}
-      end
+      with :conflict <- conclude(site, place, plan, attempt, outcome),
+           do: {:conflict, attempt, System.monotonic_time(:millisecond) - began_ms}
     end
   after
     if Session.cached?(place), do: call(place, ["UNWATCH"])
@@ -205,7 +206,7 @@ defmodule FerricStore.Embedded.Optimistic do
   defp conclude(site, place, plan, %{failure: nil} = attempt, {:ok, result}) do
     with nil <- if(Deadline.passed?(), do: conclude(site, place, plan, attempt, timed_out())),
          {:ok, _place} <- Scope.place(site, :shared),
-         :ok <- if(plan.mode == :queued, do: yield_to_turns(place, attempt), else: :ok),
+         :ok <- if(plan.mode == :previewed, do: :ok, else: yield_to_turns(place, attempt)),
          replies when is_list(replies) <- commit(place, Enum.reverse(attempt.queue)) || :conflict,
          nil <- Enum.find(replies, &match?({:error, _message}, &1)) do
       if committed = plan[:committed], do: committed.(result, replies), else: {:ok, result}
@@ -221,7 +222,7 @@ defmodule FerricStore.Embedded.Optimistic do
       {_outcome, :conflict} -> :conflict
       _other when broken? and attempt.lists? -> :conflict
       {{:ok, _result}, failure} -> failure
-      _other when broken? and attempt.mode == :queued -> :conflict
+      _other when broken? and attempt.mode != :previewed -> :conflict
       {{:raised, kind, reason, stack}, _failure} -> :erlang.raise(kind, reason, stack)
       {{:returned, failure}, failure} -> failure
       {{:returned, {:error, %Error{message: text}}}, {:error, text}} -> {:error, text}

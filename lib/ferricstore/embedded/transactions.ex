@@ -40,7 +40,8 @@ defmodule FerricStore.Embedded.Transactions do
 
   Reads that name no key count too. `keys/2`, `scan/2`, `dbsize/1` and `randomkey/1` conflict when a
   key that matches their pattern is created or deleted, and `search/3` when its result has changed by
-  the commit. The commit of such a transaction makes all other writes wait.
+  the commit. The commit of such a transaction makes all other writes wait. If it takes a second or
+  more, it gives up after 10 attempts.
 
   A call in `fun` that names the same store and database is part of the transaction too, so helper
   functions need not be given it. Calls to other stores or databases, and calls of other processes,
@@ -98,7 +99,7 @@ defmodule FerricStore.Embedded.Transactions do
   @doc false
   @spec transact(function(), keyword()) :: term()
   def transact(fun, options) when is_function(fun, 0) or is_function(fun, 1) do
-    {once, target} = Keyword.pop(options, :once)
+    {once, target} = Once.pop(options)
 
     Embedded.at(target, fn site ->
       plan = plan(site, fun)
@@ -210,7 +211,7 @@ defmodule FerricStore.Embedded.Transactions do
 
   def pipe(commands, options) when is_list(commands) do
     {atomic?, target} = Keyword.pop(options, :atomic, false)
-    {once, target} = Keyword.pop(target, :once)
+    {once, target} = Once.pop(target)
     commands = Enum.map(commands, &Embedded.binaries/1)
 
     Embedded.at(target, fn site ->

@@ -30,7 +30,7 @@ mod vector;
 mod vocabulary;
 mod words;
 
-pub use aggregate::Delivery;
+pub use aggregate::{Delivery, seed_samples};
 pub use arguments::with_dialect;
 pub use context::{Context, KeyFilter};
 pub use document::{Document, Source};

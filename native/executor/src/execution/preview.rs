@@ -8,6 +8,8 @@
 //! Reads are validated by watches on their keys or on their listing. The commit repeats the others,
 //! such as searches, and compares their replies too.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use ferric_commands::stored::MAX_KEYS;
 use ferric_commands::table::{CommandEntry, Flag, Trait, keys_of};
 use ferric_engine::MAX_UNDONE_STEPS;
@@ -24,6 +26,10 @@ use crate::state::groups::violations::Violation;
 use crate::state::transactions::listings::Listing;
 use crate::state::transactions::previews::{Choices, Previewed, Previews};
 use crate::state::transactions::{Queued, QueuedArgs, Shards};
+
+/// A search indexes the transaction's writes again, and all shards are locked during the commit.
+/// With more such searches, any change of their index is therefore a conflict.
+const MAX_REPEATED_SEARCHES: usize = 64;
 
 /// A command that may be previewed.
 pub struct Step<'a> {
@@ -80,6 +86,8 @@ impl<'a> Step<'a> {
         !self.is_write()
             && (self.entry.is(Trait::QueriesIndex)
                 || self.entry.is(Trait::RunsScript)
+                // As in Redis, a change of a consumer group breaks no watch.
+                || matches!(self.entry.full_name.as_str(), "xpending" | "xinfo|groups")
                 || self.entry.is(Trait::HasKeyPatterns) && has_pattern())
     }
 
@@ -156,6 +164,7 @@ fn attempt(
         now_ms: ctx.access.now_ms(),
         now_us: wall_clock_us(),
     };
+    let index_version = index_version(ctx, step.entry, step.args)?;
     let alone = (sees_writes && step.is_unwatched_read())
         .then(|| read_aside(ctx, choices, step.entry, step.args))
         .transpose()?
@@ -203,7 +212,9 @@ fn attempt(
     if step.is_write() {
         previews.add(step.previewed(choices, reply), step.used_keys(), limit())?;
     } else if step.is_unwatched_read() {
-        previews.add_read(step.previewed(choices, reply), alone, limit())?;
+        let mut seen = step.previewed(choices, reply);
+        seen.index_version = index_version;
+        previews.add_read(seen, alone, limit())?;
     }
     if let Some(effects) = effects {
         previews.effects = Some((effects, previews.writes.len()));
@@ -267,6 +278,42 @@ pub fn confirm(ctx: &mut Context<'_, '_>, reads: &[Previewed]) -> Result<bool, F
         }
     }
     Ok(true)
+}
+
+/// [`confirm`] for the reads that followed one of the previewed writes.
+///
+/// # Errors
+/// As for [`nested`].
+pub fn confirm_after(
+    ctx: &mut Context<'_, '_>,
+    previews: &Previews,
+    write: &Previewed,
+) -> Result<bool, Fault> {
+    for read in &write.reads {
+        let version = index_version(ctx, read.command.entry, &read.command.args())?;
+        let holds = match read.index_version {
+            Some(previewed) if Some(previewed) == version => true,
+            Some(_) if previews.searches_after_writes > MAX_REPEATED_SEARCHES => false,
+            _ => confirm(ctx, std::slice::from_ref(read))?,
+        };
+        if !holds {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// See [`Previewed::index_version`].
+fn index_version(
+    ctx: &mut Context<'_, '_>,
+    entry: &CommandEntry,
+    args: Args<'_>,
+) -> Result<Option<(u64, u64)>, Fault> {
+    if !entry.is(Trait::QueriesIndex) {
+        return Ok(None);
+    }
+    let live = ctx.caller.server.search().find(ctx.access, ctx.db, args[1])?;
+    Ok(live.map(|live| (live.id, live.writes.load(Relaxed))))
 }
 
 /// Runs a read whose reply the client does not get.

@@ -16,6 +16,7 @@ use crate::error::Result;
 pub(crate) use expression::Expression;
 pub(crate) use pipeline::Pipeline;
 pub(crate) use reducer::Reducer;
+pub use reducer::seed_samples;
 pub use route::Delivery;
 pub(crate) use route::Route;
 pub(crate) use sort::{SortColumn, compare_rows};

@@ -1,6 +1,7 @@
 //! The reducers of `GROUPBY`. Their states can be merged, so that each group of a cluster can
 //! reduce its own documents.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 
@@ -23,6 +24,13 @@ const PRIORITY_BITS: u32 = f64::MANTISSA_DIGITS;
 
 /// Estimated bytes of an element in a set or map, beyond its cell.
 const ELEMENT_BYTES: usize = 32;
+
+thread_local!(static SAMPLER: RefCell<fastrand::Rng> = RefCell::default());
+
+/// Determines the samples that this thread draws next, so that a query can be repeated.
+pub fn seed_samples(seed: u64) {
+    SAMPLER.with_borrow_mut(|rng| rng.seed(seed));
+}
 
 #[derive(Clone, Copy)]
 enum Kind {
@@ -177,7 +185,8 @@ impl Reducer {
                 return self.offer_first(first, cell, row.cell(order));
             }
             (Kind::Sample(_), Accumulator::Lowest(lowest)) => {
-                return self.offer_lowest(lowest, fastrand::u64(..1 << PRIORITY_BITS), cell);
+                let priority = SAMPLER.with_borrow_mut(|rng| rng.u64(..1 << PRIORITY_BITS));
+                return self.offer_lowest(lowest, priority, cell);
             }
             (Kind::CountDistinct | Kind::EstimateDistinct, _) if cell.is_absent() => (),
             (_, Accumulator::Lowest(lowest)) => {

@@ -17,6 +17,7 @@ use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::once::count;
 use crate::node::server::permit::READ_ONLY;
 use crate::state::acl::CallOrigin;
+use crate::state::clients::Transport;
 use crate::state::transactions::{Queued, Shards};
 
 /// The command handlers.
@@ -140,15 +141,22 @@ fn record_part(
     })
 }
 
-/// `FERRICSTORE.ONCE GET id request [KEY key]`
+/// `FERRICSTORE.ONCE GET id request [KEY key]`, to which the embedded API may add a qualifier.
 fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let is_embedded = ctx.caller.session.peer().transport == Transport::Embedded;
+    let (args, qualifier) = match args {
+        [rest @ .., last] if is_embedded && rest.len() % 2 == 0 && call::is_qualifier(last) => {
+            (rest, *last)
+        }
+        _ => (args, &b""[..]),
+    };
     if args.len() > 4 && !matches!(args[4..], [option, _] if is_option(option, "key")) {
         return Err(Fault::error("ERR syntax error"));
     }
     call::check_id(args[2])?;
     ctx.bound(args[3].len(), attempt::MAX_HASHED_BYTES)?;
     let subject = Subject::Transaction(Some(args[3]));
-    let call = Call { id: args[2], seconds: 0, qualifier: b"", subject };
+    let call = Call { id: args[2], seconds: 0, qualifier, subject };
     if !Attempt::of_request(ctx, &call, args[3]).replay(ctx)? {
         ctx.reply.null_array();
     }

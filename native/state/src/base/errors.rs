@@ -70,6 +70,9 @@ own_errors! {
     /// An embedded transaction takes longer the longer that others wait for it.
     TurnOverrun: Unavailable,
         "ERR the transaction keeps outlasting its turn; it may wait for another writer of its keys";
+    /// An embedded transaction that has listed or searched keys takes longer than writers may wait.
+    SlowListing: Unavailable,
+        "ERR the transaction takes too long for a listing or search whose result keeps changing";
     /// An embedded store was stopped before the command ran.
     Stopped: Unavailable, "ERR the store has been stopped";
     /// The client of an embedded call or HTTP request was killed.

@@ -1,7 +1,8 @@
 //! The record of an id: a string with an expiry in the reserved key space.
 //!
 //! Its key is `once/` and the SHA-256 of the user and the id. Its value is a version byte, the
-//! fingerprint of the request, and the reply as [`super::reply`] describes it.
+//! fingerprint of the request, and the reply as [`super::reply`] describes it. A
+//! [qualifier](Call::qualifier) precedes the reply as a marker line, which earlier releases skip.
 
 use ferric_commands::table::{CommandEntry, Flag};
 use ferric_engine::{Malformed, Op, ReadError};
@@ -28,6 +29,7 @@ pub const MAX_HASHED_BYTES: usize = 64 << 10;
 const VERSION: u8 = 1;
 const FINGERPRINT_BYTES: usize = 16;
 const MAX_REPLY_BYTES: usize = 1 << 20;
+const QUALIFIER_MARKER: &[u8] = b"N=";
 
 /// Errors after which a client removes the cause and sends the same request again.
 const TRANSIENT_ERRORS: [&[u8]; 4] =
@@ -42,6 +44,8 @@ const REPLY_TOO_LARGE: Fault =
 pub struct Attempt {
     key: Vec<u8>,
     fingerprint: [u8; FINGERPRINT_BYTES],
+    /// Its marker line; empty without a qualifier.
+    qualifier: Vec<u8>,
     seconds: u64,
 }
 
@@ -95,10 +99,17 @@ impl Attempt {
     }
 
     fn new(ctx: &Context<'_, '_>, call: &Call<'_>, hash: Sha256) -> Attempt {
-        let digest =
-            hash.chain_update(call.qualifier).chain_update(ctx.db.to_le_bytes()).finalize();
-        let fingerprint = std::array::from_fn(|at| digest[at]);
-        Attempt { key: key_of(ctx.caller.session, call.id), fingerprint, seconds: call.seconds }
+        let digest = hash.chain_update(ctx.db.to_le_bytes()).finalize();
+        let qualifier = match call.qualifier {
+            b"" => Vec::new(),
+            text => [QUALIFIER_MARKER, text, b"\r\n"].concat(),
+        };
+        Attempt {
+            key: key_of(ctx.caller.session, call.id),
+            fingerprint: std::array::from_fn(|at| digest[at]),
+            qualifier,
+            seconds: call.seconds,
+        }
     }
 
     /// The key of the record, whose shard the transaction has to lock.
@@ -127,6 +138,10 @@ impl Attempt {
         let Some(record) = record else { return Ok(false) };
         let [VERSION, rest @ ..] = record.as_slice() else { return Err(Malformed.into()) };
         let recorded = rest.strip_prefix(&self.fingerprint[..]).ok_or(OTHER_REQUEST)?;
+        let (qualifier, recorded) = split_qualifier(recorded);
+        if !qualifier.is_empty() && !self.qualifier.is_empty() && qualifier != self.qualifier {
+            return Err(OTHER_REQUEST);
+        }
         ctx.bound(recorded.len(), MAX_HASHED_BYTES)?;
         reply::send(recorded, ctx.reply)?;
         Ok(true)
@@ -173,13 +188,19 @@ impl Attempt {
 
     fn write(&self, ctx: &mut Context<'_, '_>, recorded: &[u8]) -> Outcome {
         let key = ctx.key_in(ctx.caller.server.engine().reserved_space(), &self.key);
-        let value = [&[VERSION][..], &self.fingerprint, recorded].concat();
+        let value = [&[VERSION][..], &self.fingerprint, &self.qualifier, recorded].concat();
         let expires_ms = ctx.now_ms() + self.seconds * 1000;
         let meta = string::meta(expires_ms);
         ctx.access.acquire(&key)?.write(&[Op::Put { key, meta, value: &value }])?;
         count::add(ctx, expires_ms);
         Ok(())
     }
+}
+
+/// Divides what follows a record's fingerprint into the qualifier's line and the reply.
+fn split_qualifier(rest: &[u8]) -> (&[u8], &[u8]) {
+    let end = rest.starts_with(QUALIFIER_MARKER).then(|| memchr::memchr(b'\n', rest)).flatten();
+    rest.split_at(end.map_or(0, |at| at + 1))
 }
 
 /// Calls `run`, and returns its reply in the stored form.

@@ -22,8 +22,8 @@ const NOT_FINALIZED: &str =
 pub struct Call<'a> {
     pub id: &'a [u8],
     pub seconds: u64,
-    /// Part of the request. The embedded API appends it to the seconds, after a slash, for an id
-    /// that could stand for several operations.
+    /// Calls with different ones are different requests, but a call without one matches any. The
+    /// embedded API appends it to the seconds, for an id that could stand for several operations.
     pub qualifier: &'a [u8],
     pub subject: Subject<'a>,
 }
@@ -52,7 +52,8 @@ impl<'a> Call<'a> {
         }
         check_id(args[1])?;
         let is_embedded = session.peer().transport == Transport::Embedded;
-        let slash = args[2].iter().position(|byte| *byte == b'/').filter(|_| is_embedded);
+        let slash = args[2].iter().position(|byte| *byte == b'/');
+        let slash = slash.filter(|at| is_embedded && is_qualifier(&args[2][*at..]));
         let (seconds, qualifier) = args[2].split_at(slash.unwrap_or(args[2].len()));
         let seconds = parse_i64(seconds).filter(|seconds| (1..=MAX_SECONDS).contains(seconds));
         let seconds = seconds.ok_or_else(|| {
@@ -72,6 +73,11 @@ impl<'a> Call<'a> {
         };
         Ok(Call { id: args[1], seconds: seconds.unsigned_abs(), qualifier, subject })
     }
+}
+
+/// Whether this text can be a [`Call::qualifier`], which is stored as one line.
+pub fn is_qualifier(text: &[u8]) -> bool {
+    text.starts_with(b"/") && text.len() <= MAX_ID_BYTES && text.iter().all(u8::is_ascii_graphic)
 }
 
 /// Whether these arguments of ONCE are those that mark a transaction.

@@ -43,6 +43,9 @@ fn query(ctx: &mut Context<'_, '_>, args: Args<'_>, parse: Parser) -> Outcome {
     {
         return Err(LONG);
     }
+    if ctx.caller.session.previewed_at_us.is_some() {
+        ferric_search::seed_samples(ctx.seed);
+    }
     let live = find(ctx, args, args[1])?.ok_or_else(|| no_such_index(args[1]))?;
     let arguments = with_default_dialect(ctx, &args[2..]);
     let request = parse(&live.definition, &arguments).map_err(|error| error.to_string())?;

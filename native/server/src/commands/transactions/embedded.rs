@@ -24,10 +24,16 @@ pub(super) fn watch(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// `FERRICSTORE.PREVIEW key writes command [arg ...]`. The key only chooses the group.
+/// `FERRICSTORE.PREVIEW key writes command [arg ...]`. The key only chooses the group. `STRICT`
+/// in place of a command sets [`is_strict`](crate::state::transactions::previews::Previews).
 pub(super) fn preview(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     check_caller(ctx)?;
     ctx.bound(args.iter().map(|arg| arg.len()).sum(), MAX_UNCHARGED_ARG_BYTES)?;
+    if matches!(args[3..], [b"STRICT"]) {
+        ctx.caller.session.previews.get_or_insert_default().is_strict = true;
+        ctx.reply.ok();
+        return Ok(());
+    }
     let kept = number(args[2])? as usize;
     let step = Step::admit(ctx, &args[3..])?;
     if step.is_write() {

@@ -183,16 +183,16 @@ fn run(ctx: &mut Context<'_, '_>, multi: &Multi, previews: Option<&Previews>) ->
         ctx.reply.null_array();
         return Ok(());
     }
-    let previewed = match previews {
-        Some(previews) if !preview::confirm(ctx, &previews.reads)? => return Err(UNLIKE_PREVIEW),
-        Some(previews) => &previews.writes[..],
-        None => &[],
-    };
+    if let Some(previews) = previews
+        && !preview::confirm(ctx, &previews.reads)?
+    {
+        return Err(UNLIKE_PREVIEW);
+    }
     match &attempt {
         Some(attempt) => {
-            attempt.record_transaction(ctx, multi, |ctx| run_queue(ctx, multi, previewed))?
+            attempt.record_transaction(ctx, multi, |ctx| run_queue(ctx, multi, previews))?
         }
-        None => run_queue(ctx, multi, previewed)?,
+        None => run_queue(ctx, multi, previews)?,
     }
     if ctx.access.needs_more_shards() {
         return Err(Fault::Rerun(Rerun::Paused));
@@ -210,7 +210,8 @@ fn hold_watched_keys(ctx: &mut Context<'_, '_>) -> Outcome {
     Ok(())
 }
 
-fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi, mut previewed: &[Previewed]) -> Outcome {
+fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi, previews: Option<&Previews>) -> Outcome {
+    let mut previewed = previews.map_or(&[][..], |previews| &previews.writes);
     let start = ctx.reply.len();
     ctx.reply.array(multi.len());
     let mut queue = multi.queue();
@@ -239,7 +240,11 @@ fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi, mut previewed: &[Previewe
         }
         once::prepare_reply(ctx, entry);
         match ctx.caller.server.permit(ctx.caller.session, entry, &args, CallOrigin::Exec) {
-            Ok(()) => run_queued(ctx, (entry, &args), &mut previewed).inspect_err(|fault| {
+            Ok(()) => match previews {
+                None => nested(ctx, entry, &args),
+                Some(previews) => run_queued(ctx, (entry, &args), previews, &mut previewed),
+            }
+            .inspect_err(|fault| {
                 if *fault == Fault::Rerun(Rerun::Cold) {
                     note_next(ctx, queue.clone());
                 }
@@ -247,7 +252,9 @@ fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi, mut previewed: &[Previewe
             Err(_) if ctx.caller.session.has_outdated_rights() => {
                 return Err(Fault::Rerun(Rerun::Paused));
             }
-            Err(text) if !previewed.is_empty() => return Err(Fault::Bytes(text)),
+            Err(text) if !previewed.is_empty() || previews.is_some_and(|it| it.is_strict) => {
+                return Err(Fault::Bytes(text));
+            }
             Err(text) => refuse(ctx, entry, &text),
         }
         if ctx.reply.len() - start > ctx.caller.session.max_exec_reply && answer.is_none() {
@@ -258,19 +265,31 @@ fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi, mut previewed: &[Previewe
 }
 
 /// Runs one command, as its preview has run if it is the first of `previewed`.
-#[inline]
 fn run_queued(
     ctx: &mut Context<'_, '_>,
     (entry, args): (&'static CommandEntry, Args<'_>),
+    previews: &Previews,
     previewed: &mut &[Previewed],
 ) -> Outcome {
+    let mark = ctx.reply.len();
     match previewed.split_first() {
         Some((write, later)) if *write.command.args() == *args => {
             *previewed = later;
-            let is_same = preview::repeat(ctx, write)? && preview::confirm(ctx, &write.reads)?;
+            let is_same =
+                preview::repeat(ctx, write)? && preview::confirm_after(ctx, previews, write)?;
             if is_same || ctx.access.needs_more_shards() { Ok(()) } else { Err(UNLIKE_PREVIEW) }
         }
-        _ => nested(ctx, entry, args),
+        _ => {
+            nested(ctx, entry, args)?;
+            match ctx.reply.as_slice().get(mark..) {
+                Some([b'-', text @ .., b'\r', b'\n'])
+                    if previews.is_strict && !ctx.access.needs_more_shards() =>
+                {
+                    Err(Fault::Bytes(text.to_vec()))
+                }
+                _ => Ok(()),
+            }
+        }
     }
 }
 

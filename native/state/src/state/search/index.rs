@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::time::{Duration, Instant};
 
 use ferric_commands::{Fault, Outcome};
@@ -48,6 +48,8 @@ pub struct LiveIndex {
     pub was_built: AtomicBool,
     /// It fits only without the index that it replaces.
     pub displaces_predecessor: AtomicBool,
+    /// Counts the committed writes of its keys, and the flushes and swaps of its database.
+    pub writes: AtomicU64,
 }
 
 pub struct Contents {
@@ -128,6 +130,7 @@ impl LiveIndex {
             is_in_build: AtomicBool::new(true),
             was_built: AtomicBool::new(false),
             displaces_predecessor: AtomicBool::new(false),
+            writes: AtomicU64::new(0),
         }
     }
 

@@ -226,6 +226,7 @@ impl Search {
         for live in self.registry.load().covering(db, key) {
             let mut backlog = live.backlog.lock();
             backlog.add(key);
+            live.writes.fetch_add(1, Relaxed);
             let (len, is_long) = (backlog.len(), backlog.is_long());
             drop(backlog);
             if is_long {
@@ -253,6 +254,7 @@ impl Search {
         for live in self.registry.load().live() {
             if after.get(usize::from(live.db)) != Some(&Some(live.db)) {
                 live.backlog.lock().request_scan();
+                live.writes.fetch_add(1, Relaxed);
                 self.wake();
             }
         }

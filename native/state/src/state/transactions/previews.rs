@@ -28,11 +28,14 @@ pub struct Previewed {
     digest: u128,
     /// The reads between this write and the next, if watches cannot tell whether they still hold.
     pub reads: Vec<Previewed>,
+    /// For a search, the ID of its index and the number of writes that this has had.
+    pub index_version: Option<(u64, u64)>,
 }
 
 impl Previewed {
     pub fn new(command: Queued, choices: Choices, reply: &[u8]) -> Previewed {
-        Previewed { command, choices, digest: xxh3_128(reply), reads: Vec::new() }
+        let digest = xxh3_128(reply);
+        Previewed { command, choices, digest, reads: Vec::new(), index_version: None }
     }
 
     pub fn has_replied(&self, reply: &[u8]) -> bool {
@@ -54,8 +57,12 @@ pub struct Previews {
     pub reads: Vec<Previewed>,
     /// One of its reads depends on all keys of the database.
     pub needs_all_shards: bool,
+    /// The commit writes nothing if a command fails, also one that has had no preview.
+    pub is_strict: bool,
     /// The effects of this many writes. Without it, each preview would repeat all earlier ones.
     pub effects: Option<(Suspended, usize)>,
+    /// How many searches have seen its writes.
+    pub searches_after_writes: usize,
     /// The client has rolled writes back, so it is worth preparing for that.
     pub has_rolled_back: bool,
     written_keys: BTreeSet<Box<[u8]>>,
@@ -78,6 +85,7 @@ impl Previews {
         self.count(seen.bytes() + alone.as_ref().map_or(0, Previewed::bytes), limit)?;
         match self.writes.last_mut().zip(alone) {
             Some((write, alone)) => {
+                self.searches_after_writes += usize::from(seen.index_version.is_some());
                 write.reads.push(seen);
                 self.reads.push(alone);
             }
