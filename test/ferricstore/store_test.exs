@@ -125,7 +125,7 @@ defmodule FerricStore.StoreTest do
       for n <- 1..100, do: :ok = FerricStore.set("key:#{n}", n, store: store)
       :ok = stop_supervised(store)
 
-      assert_raise ArgumentError, fn -> FerricStore.get("key:1", store: store) end
+      assert FerricStore.get("key:1", store: store) == {:error, "ERR the store has been stopped"}
 
       again = start_store(data_dir: directory)
       assert FerricStore.dbsize(store: again) == 100
