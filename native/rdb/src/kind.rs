@@ -64,7 +64,7 @@ pub(crate) const MODULE_PRE_GA: u8 = 6;
 pub(crate) const MODULE_2: u8 = 7;
 
 /// The versions of Valkey's own format (9.0 and later). Lower versions are Redis's.
-pub(crate) const VALKEY: std::ops::RangeInclusive<u16> = 80..=82;
+pub(crate) const VALKEY: std::ops::RangeInclusive<u16> = 80..=99;
 
 use ValueType as T;
 

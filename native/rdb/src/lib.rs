@@ -32,12 +32,13 @@ pub use id::Id;
 pub use kind::{Shape, ValueType};
 pub use sink::{Consumer, Discard, Group, Idempotence, Pending, Producer, Sink, StreamState};
 
-/// The newest supported version of Redis's format.
+/// The newest version of Redis's format whose types are all known.
 pub const NEWEST_VERSION: u16 = 15;
 
-/// Whether this format version is supported: one of Redis's, or of Valkey's since 9.0.
+/// Whether this is a format version of Redis, or of Valkey since 9.0. Each new one has only added
+/// types and opcodes, so it is read until one of those appears.
 pub(crate) fn is_known(version: u16) -> bool {
-    (1..=NEWEST_VERSION).contains(&version) || kind::VALKEY.contains(&version)
+    (1..=*kind::VALKEY.end()).contains(&version)
 }
 
 /// Maximum length of a string, in bytes: Redis's default `proto-max-bulk-len`.

@@ -3,6 +3,7 @@
 
 use super::Writer;
 use crate::ValueType;
+use crate::packed::canonical_integer;
 use crate::packed::listpack::Builder;
 
 impl Writer {
@@ -27,6 +28,11 @@ impl Writer {
         for (field, value) in fields {
             pack.push(field);
             pack.push(value);
+        }
+        if !pack.is_portable() {
+            let texts = pack.into_texts();
+            let fields = texts.chunks_exact(2).map(|it| (&it[0][..], &it[1][..]));
+            return self.hash(fields.len(), fields);
         }
         self.begin(ValueType::HashListpack);
         self.put_string(&pack.finish());
@@ -97,6 +103,12 @@ impl Writer {
             pack.push(field);
             pack.push(value);
             pack.push_integer(expiry_ms as i64);
+        }
+        if !pack.is_portable() {
+            let texts = pack.into_texts();
+            let expiry = |text| canonical_integer(text).map_or(0, |at_ms| at_ms as u64);
+            let fields = texts.chunks_exact(3).map(|it| (&it[0][..], &it[1][..], expiry(&it[2])));
+            return self.expiring_hash(fields.len(), earliest, fields);
         }
         self.begin(ValueType::HashListpackEx);
         self.put_u64_le(earliest);

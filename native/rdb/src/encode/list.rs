@@ -2,9 +2,10 @@
 
 use super::Writer;
 use crate::ValueType;
-use crate::packed::listpack::Builder;
+use crate::packed::listpack::{Builder, is_portable};
 
-/// A node that is a listpack; the other kind is for elements of more than a gigabyte.
+/// A node that is one element, and one that is a listpack.
+const PLAIN: u64 = 1;
 const PACKED: u64 = 2;
 
 /// Redis's estimate of the overhead per element, in bytes.
@@ -47,9 +48,15 @@ impl Writer {
         let (mut node, mut count, mut total) = (Builder::default(), 0, 0);
         for element in elements {
             let bytes = node.len() + element.len() + OVERHEAD;
-            if count > 0 && !size.admits(count, bytes) {
+            if count > 0 && !(size.admits(count, bytes) && is_portable(element)) {
                 nodes.put_node(std::mem::take(&mut node));
                 (count, total) = (0, total + 1);
+            }
+            if !is_portable(element) {
+                nodes.put_count(PLAIN);
+                nodes.put_string(element);
+                total += 1;
+                continue;
             }
             node.push(element);
             count += 1;

@@ -41,6 +41,7 @@ const MAX_INTEGER: usize = 11;
 pub struct Writer {
     pub(crate) out: Vec<u8>,
     is_uncompressed: bool,
+    is_for_client: bool,
     file: Option<Box<file::Output>>,
 }
 
@@ -48,6 +49,16 @@ impl Writer {
     /// A writer of one value that spends no time on compression.
     pub fn uncompressed(capacity: usize) -> Writer {
         Writer { out: Vec::with_capacity(capacity), is_uncompressed: true, ..Writer::default() }
+    }
+
+    /// A writer of a payload that a client may take to any server.
+    pub fn for_client() -> Writer {
+        Writer { is_for_client: true, ..Writer::default() }
+    }
+
+    /// Whether it is one of [`Writer::for_client`].
+    pub fn is_for_client(&self) -> bool {
+        self.is_for_client
     }
 
     /// A string.

@@ -38,6 +38,13 @@ impl Writer {
             pack.push(member.as_ref());
             pack.push(score.as_ref());
         }
+        if !pack.is_portable() {
+            let texts = pack.into_texts();
+            let score = |text| str::from_utf8(text).ok().and_then(|it| it.parse().ok());
+            let members = texts.chunks_exact(2).rev();
+            let members = members.map(|it| (&it[0][..], score(&it[1]).expect("a printed score")));
+            return self.sorted_set(members.len(), members);
+        }
         self.begin(ValueType::SortedSetListpack);
         self.put_string(&pack.finish());
     }

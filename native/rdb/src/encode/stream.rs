@@ -1,7 +1,7 @@
 //! Streams, in the form of Redis 7.0 or 8.8; `decode::stream` describes it.
 
 use super::{GroupSource, GroupWriter, Writer};
-use crate::packed::listpack::Builder;
+use crate::packed::listpack::{Builder, Width};
 use crate::{Id, Idempotence, StreamState, ValueType};
 
 const SAME_FIELDS: i64 = 2;
@@ -30,6 +30,8 @@ pub struct StreamWriter {
     node: Option<Node>,
     limits: NodeLimits,
     has_begun: bool,
+    width: Width,
+    is_portable: bool,
 }
 
 /// The node that takes the next entry.
@@ -46,7 +48,27 @@ struct Node {
 impl StreamWriter {
     /// Creates a writer that forms the nodes that result from adding the entries one by one.
     pub fn new(limits: NodeLimits) -> StreamWriter {
-        StreamWriter { nodes: Writer::default(), count: 0, node: None, limits, has_begun: false }
+        StreamWriter::with_width(limits, Width::default())
+    }
+
+    /// [`StreamWriter::new`] for a server that reads this width. A stream has no other form than
+    /// listpacks, so it cannot avoid the choice.
+    pub fn with_width(limits: NodeLimits, width: Width) -> StreamWriter {
+        let nodes = Writer::default();
+        StreamWriter {
+            nodes,
+            count: 0,
+            node: None,
+            limits,
+            has_begun: false,
+            width,
+            is_portable: true,
+        }
+    }
+
+    /// Whether servers of either width can read the nodes that have ended.
+    pub fn is_portable(&self) -> bool {
+        self.is_portable
     }
 
     /// Writes the beginning of a stream with this many nodes, which can then be
@@ -72,7 +94,7 @@ impl StreamWriter {
         if let Some(node) = self.node.take_if(full) {
             self.put_node(node);
         }
-        self.node.get_or_insert_with(|| Node::new(id, pairs)).push(id, pairs);
+        self.node.get_or_insert_with(|| Node::new(id, pairs, self.width)).push(id, pairs);
     }
 
     /// Ends the current node, regardless of the limits.
@@ -84,6 +106,7 @@ impl StreamWriter {
 
     fn put_node(&mut self, node: Node) {
         self.count += 1;
+        self.is_portable &= node.head.is_portable() && node.entries.is_portable();
         self.nodes.put_string(&node.key.to_bytes());
         self.nodes.put_string(&node.finish());
     }
@@ -148,13 +171,13 @@ impl Writer {
 
 impl Node {
     /// An empty node for a first entry with this ID and these fields.
-    fn new(key: Id, pairs: &[(&[u8], &[u8])]) -> Node {
-        let mut head = Builder::default();
+    fn new(key: Id, pairs: &[(&[u8], &[u8])], width: Width) -> Node {
+        let mut head = Builder::with_width(width);
         head.push_integer(pairs.len() as i64);
         pairs.iter().for_each(|(field, _)| head.push(field));
         head.push_integer(0);
         let fields = pairs.iter().map(|(field, _)| field.to_vec()).collect();
-        Node { key, fields, head, entries: Builder::default(), count: 0 }
+        Node { key, fields, head, entries: Builder::with_width(width), count: 0 }
     }
 
     /// Whether the node has no space for another entry with `added` bytes of fields and values.

@@ -23,6 +23,9 @@ use tap::Tap;
 /// The type of strings, in all versions.
 const STRING: u8 = ValueType::String as u8;
 
+const MAX_TYPE: u8 = 127;
+const MAX_SHOWN_NAME_BYTES: usize = 200;
+
 /// The first of the opcodes, which introduce items other than values.
 const HASH_TEMPLATE: u8 = 242;
 /// Redis 8.6: modules' metadata for a key. Valkey: slots that are being migrated.
@@ -301,7 +304,8 @@ impl<R: BufRead> Reader<R> {
                 return Err(Error::Unsupported(what.into()));
             }
             _ => {
-                let value_type = ValueType::of_version(value_type, self.version)?;
+                let value_type = ValueType::of_version(value_type, self.version)
+                    .map_err(|error| self.name_unknown(value_type, error))?;
                 let name = Input(&mut self.input).string()?;
                 self.next_value = Some(Next::Stored(value_type));
                 return Ok(Item::Key(Key { name, value_type, expiry_ms, lost: None }));
@@ -336,6 +340,20 @@ impl<R: BufRead> Reader<R> {
             }
         };
         Ok(Item::Foreign(Foreign { name, expiry_ms, kind }))
+    }
+
+    /// Adds the key and the file's version to the error for an unknown type. Types are numbered
+    /// upward and opcodes downward, and an opcode has no key.
+    #[cold]
+    fn name_unknown(&mut self, byte: u8, error: Error) -> Error {
+        let Error::Unsupported(what) = error else { return error };
+        let version = self.version;
+        if byte > MAX_TYPE {
+            return Error::Unsupported(format!("the opcode {byte} of RDB version {version}"));
+        }
+        let Ok(name) = Input(&mut self.input).string() else { return Error::Unsupported(what) };
+        let name = name[..name.len().min(MAX_SHOWN_NAME_BYTES)].escape_ascii();
+        Error::Unsupported(format!("the key \"{name}\" of RDB version {version}, {what},"))
     }
 
     /// The most recent key's value as stored, prefixed with its type byte. Returns `None` if it

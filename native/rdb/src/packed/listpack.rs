@@ -4,6 +4,9 @@
 //! elements, and the end byte 255. Each element has its encoding and length, its bytes, and then
 //! the length of both in groups of seven bits, most significant first, with the top bit set in all
 //! but the first group.
+//!
+//! Before Redis 8.8 and Valkey 9.1, three [lengths](is_ambiguous) took one group more than they
+//! need. Each server knows only its own [`Width`], and misreads the rest of a listpack in the other.
 
 use super::{Bytes, Element, canonical_integer, until_end};
 use crate::Error;
@@ -14,6 +17,27 @@ const HEADER: usize = 6;
 const UNKNOWN: u16 = u16::MAX;
 /// Up to this length, which nearly all elements have, the back-length is that length in one byte.
 const MAX_SHORT_ELEMENT: usize = 0x7f;
+
+/// The form of an ambiguous length behind an element.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Width {
+    /// With a first group of 0.
+    #[default]
+    Padded,
+    /// Without it.
+    Shortest,
+}
+
+/// Whether servers disagree about the back-length of an element of `len` bytes.
+fn is_ambiguous(len: usize) -> bool {
+    matches!(len, 0x3fff | 0x1f_ffff | 0xfff_ffff)
+}
+
+/// Whether all servers read this string in a listpack alike.
+pub fn is_portable(element: &[u8]) -> bool {
+    // A string that long has a header of five bytes.
+    !is_ambiguous(element.len() + 5)
+}
 
 /// Reads the elements of a listpack.
 struct Parser<'a> {
@@ -49,7 +73,9 @@ impl<'a> Parser<'a> {
         let is_valid = if len <= MAX_SHORT_ELEMENT {
             self.bytes.byte()? == len as u8
         } else {
-            let (back, used) = back_length(len);
+            let is_padded = self.bytes.rest.first() == Some(&0);
+            let (back, used) =
+                back_length(len, if is_padded { Width::Padded } else { Width::Shortest });
             self.bytes.take(used)? == &back[..used]
         };
         if !is_valid {
@@ -88,14 +114,9 @@ impl<'a> Parser<'a> {
 }
 
 /// The back-length that follows an element of `len` bytes, and its size.
-fn back_length(len: usize) -> ([u8; 5], usize) {
-    let used = match len {
-        0..=0x7f => 1,
-        0x80..=0x3ffe => 2,
-        0x3fff..=0x1f_fffe => 3,
-        0x1f_ffff..=0xfff_fffe => 4,
-        _ => 5,
-    };
+fn back_length(len: usize, width: Width) -> ([u8; 5], usize) {
+    let needed = (len.max(1).ilog2() as usize / 7 + 1).min(5);
+    let used = needed + usize::from(width == Width::Padded && is_ambiguous(len));
     let mut back = [0; 5];
     for (at, byte) in back[..used].iter_mut().enumerate() {
         let more = if at == 0 { 0 } else { 0x80 };
@@ -109,15 +130,35 @@ fn back_length(len: usize) -> ([u8; 5], usize) {
 pub struct Builder {
     bytes: Vec<u8>,
     count: u64,
+    width: Width,
+    is_portable: bool,
 }
 
 impl Default for Builder {
     fn default() -> Builder {
-        Builder { bytes: vec![0; HEADER], count: 0 }
+        Builder::with_width(Width::default())
     }
 }
 
 impl Builder {
+    /// An empty listpack for a server that reads this width.
+    pub fn with_width(width: Width) -> Builder {
+        Builder { bytes: vec![0; HEADER], count: 0, width, is_portable: true }
+    }
+
+    /// Whether all its elements [are portable](is_portable).
+    pub fn is_portable(&self) -> bool {
+        self.is_portable
+    }
+
+    /// Its elements as text.
+    pub(crate) fn into_texts(self) -> Vec<Vec<u8>> {
+        let blob = self.finish();
+        let read = || elements(&blob)?.map(|it| Ok(it?.text().to_vec())).collect();
+        let texts: Result<_, Error> = read();
+        texts.expect("a builder writes valid listpacks")
+    }
+
     /// Its length in bytes once it is finished.
     pub fn len(&self) -> usize {
         self.bytes.len() + 1
@@ -156,6 +197,7 @@ impl Builder {
     pub fn append(&mut self, other: &Builder) {
         self.bytes.extend_from_slice(&other.bytes[HEADER..]);
         self.count += other.count;
+        self.is_portable &= other.is_portable;
     }
 
     fn push_bytes(&mut self, element: &[u8]) {
@@ -174,8 +216,9 @@ impl Builder {
         if len <= MAX_SHORT_ELEMENT {
             self.bytes.push(len as u8);
         } else {
-            let (back, used) = back_length(len);
+            let (back, used) = back_length(len, self.width);
             self.bytes.extend_from_slice(&back[..used]);
+            self.is_portable &= !is_ambiguous(len);
         }
         self.count += 1;
     }
@@ -227,8 +270,25 @@ mod tests {
             (268_435_454, &[127, 255, 255, 254]),
             (268_435_455, &[0, 255, 255, 255, 255]),
         ] {
-            let (back, used) = back_length(len);
+            let (back, used) = back_length(len, Width::Padded);
             assert_eq!(&back[..used], expected, "{len}");
+        }
+        assert_eq!(back_length(16383, Width::Shortest), ([127, 255, 0, 0, 0], 2));
+    }
+
+    #[test]
+    fn both_widths_of_an_ambiguous_length_are_read() {
+        for len in [16_378, 2_097_146] {
+            let elements = [vec![b'x'; len], b"next".to_vec()];
+            let [padded, shortest] = [Width::Padded, Width::Shortest].map(|width| {
+                let mut builder = Builder::with_width(width);
+                elements.iter().for_each(|element| builder.push(element));
+                assert!(!builder.is_portable() && !is_portable(&elements[0]));
+                let blob = builder.finish();
+                assert_eq!(texts(&blob).expect("intact"), elements);
+                blob.len()
+            });
+            assert_eq!(padded, shortest + 1);
         }
     }
 

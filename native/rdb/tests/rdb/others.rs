@@ -86,6 +86,24 @@ fn the_error_for_a_newer_file_names_its_writer() {
 }
 
 #[test]
+fn a_newer_version_is_read_until_a_type_or_opcode_is_unknown() {
+    for head in [b"REDIS0017", b"VALKEY083"] {
+        for (unknown, text) in [
+            (&b"\x3c\x03new"[..], "the key \"new\" of RDB version"),
+            (b"\xe0\x03new", "the opcode 224 of RDB version"),
+        ] {
+            let bytes = file(head, &[b"\0\x01k\x01v", unknown]);
+            let mut reader = Reader::new(&bytes[..]).expect("a version");
+            assert!(matches!(reader.next_item(), Ok(Some(Item::Key(_)))));
+            reader.value(&mut Collect(None)).expect("a string");
+            let error = reader.next_item().expect_err("unknown").to_string();
+            assert!(error.starts_with(text), "{error}");
+        }
+    }
+    assert!(payload::open(&payload::seal_as(b"\0\x01v".to_vec(), 17)).is_some());
+}
+
+#[test]
 fn redis_enterprise_key_metadata_is_skipped() {
     let items = read(&file(b"REDIS0012", &[b"\x79\x40\xff\x6b\x80\0\0\x01\x02\0\x01k\x01v"]));
     assert_eq!(items.len(), 1);

@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use ferric_engine::{Object, PageSource};
 use ferric_rdb::encode::{NodeLimits, StreamWriter, Writer};
 use ferric_rdb::packed::Element;
+use ferric_rdb::packed::listpack::Width;
 use ferric_rdb::{self as rdb, Error, StreamState, ValueType};
 use ferric_values::Collection;
 use ferric_values::page::PageFault;
@@ -46,8 +47,11 @@ pub(super) fn write(
     pages: &mut dyn PageSource,
     target: Target,
 ) -> Result<(), PageFault> {
-    let (mut nodes, view) = (StreamWriter::new(NO_LIMITS), stream.view());
-    let form = form(stream, target);
+    let is_recent =
+        writer.is_for_client() || matches!(target.flavor, Flavor::Redis8 | Flavor::Valkey);
+    let width = if is_recent { Width::Shortest } else { Width::Padded };
+    let (mut nodes, view) = (StreamWriter::with_width(NO_LIMITS, width), stream.view());
+    let mut form = form(stream, target);
     if writer.is_file() {
         // The node count comes first, and the nodes may not fit in memory.
         let mut count = 0;
@@ -79,6 +83,11 @@ pub(super) fn write(
         }
         !writer.has_failed()
     })?;
+    nodes.end_node();
+    if writer.is_for_client() && !nodes.is_portable() {
+        // A server that would misread the payload does not know this form, and refuses it.
+        form = ValueType::StreamListpacks5;
+    }
     let state = view.state();
     let state = StreamState {
         len: state.length,
