@@ -17,6 +17,9 @@ defmodule FerricStore.Store.Audit do
   # Milliseconds.
   @interval 1_000
 
+  # Below the lengths of a handler's queue at which it drops messages, by default.
+  @lines_per_flush 100
+
   @doc "Whether events can be written there: a file is made if there is none."
   @spec check(sink() | nil) :: :ok | {:error, {:config, message :: String.t()}}
   def check(sink) when sink in [nil, :log], do: :ok
@@ -101,7 +104,7 @@ defmodule FerricStore.Store.Audit do
   defp write(%{diverted: 0} = state, []), do: state
 
   defp write(%{sink: :log} = state, events) do
-    for {_time, text} <- events, do: Logger.notice("audit: " <> text)
+    log(events, :notice, "")
     state
   end
 
@@ -113,9 +116,19 @@ defmodule FerricStore.Store.Audit do
         %{state | diverted: 0}
 
       {:error, reason} ->
-        cause = "cannot write to #{path}: #{:file.format_error(reason)}"
-        for {_time, text} <- events, do: Logger.error("#{cause}; audit: #{text}")
+        log(events, :error, "cannot write to #{path}: #{:file.format_error(reason)}; ")
         %{state | diverted: diverted + length(events)}
+    end
+  end
+
+  # The engine's queue already bounds a flood, so the logger must not drop lines too.
+  defp log(events, level, prefix) do
+    with {:ok, %{config: %{burst_limit_enable: true}}} <- :logger.get_handler_config(:default),
+         do: :logger.update_handler_config(:default, :config, %{burst_limit_enable: false})
+
+    for lines <- Enum.chunk_every(events, @lines_per_flush) do
+      for {_time, text} <- lines, do: Logger.log(level, prefix <> "audit: " <> text)
+      Logger.flush()
     end
   end
 

@@ -90,6 +90,27 @@ fn events_name_their_object_and_outcome_but_no_secret() {
 }
 
 #[test]
+fn a_failed_command_shows_no_misplaced_password() {
+    let mut fixture = audited();
+    for command in [
+        &["MIGRATE", "127.0.0.1", "1", "k", "0", "500", "AUTH", "ann", "secret"][..],
+        &["MIGRATE", "127.0.0.1", "1", "k", "0", "AUTH", "secret"],
+        &["MIGRATE", "redis://ann:secret@127.0.0.1", "port", "k", "0", "x"],
+        &["ACL", "SETUSER", "ann on >secret ~*"],
+        &["ACL", "SETUSER", ">secret", "ann"],
+        &["ACL", "DRYRUN", "nobody", "secret"],
+        &["REPLICAOF", "redis://ann:secret@127.0.0.1", "port"],
+        &["REPLICAOF", "127.0.0.1", "secret"],
+        &["FERRICSTORE.FOLLOW", "START", "redis://ann:secret@127.0.0.1", "secret"],
+        &["CONFIG", "SET", "timeout", "requirepass", "secret", "x"],
+    ] {
+        fixture.feed(&encode(&command.iter().map(|word| word.as_bytes()).collect::<Vec<_>>()));
+        let text = texts(&fixture).concat();
+        assert!(text.starts_with("failed ") && !text.contains("secret"), "{command:?}: {text}");
+    }
+}
+
+#[test]
 fn a_nested_command_is_recorded_once_and_only_if_it_takes_effect() {
     let mut fixture = audited();
     for (commands, via) in [

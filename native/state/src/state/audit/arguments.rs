@@ -2,6 +2,7 @@
 
 use ferric_commands::Args;
 use ferric_commands::table::CommandEntry;
+use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
 use crate::base::redaction::secrets;
@@ -24,14 +25,22 @@ pub(super) fn quoted(word: &[u8]) -> String {
 /// a secret may stand in the wrong place, so more is hidden.
 pub(super) fn of_command(entry: &CommandEntry, args: Args<'_>, is_valid: bool) -> (String, bool) {
     let name = entry.full_name.as_str();
-    let secrets = secrets(entry, args);
+    let (secrets, first) = (secrets(entry, args), 1 + usize::from(name.contains('|')));
     let show = |at: usize| {
         let arg = args[at];
         let is_listed = secrets.binary_search(&at).is_ok();
         let is_secret = match name {
             _ if is_token(arg) => return quoted(id_of_key(&key_of(arg)).as_bytes()),
-            "acl|setuser" if is_valid || at == 2 => return rule(arg),
-            "acl|deluser" | "acl|getuser" => false,
+            "acl|setuser" if is_valid || at == 2 && is_plain_name(arg) => return rule(arg),
+            // After a failure, only what has the form of a name or a number is known to be harmless.
+            "migrate" if !is_valid => at > 2 || !is_plain_name(arg),
+            "replicaof" | "slaveof" | "ferricstore.follow|start" | "ferricstore.follow|switch"
+                if !is_valid =>
+            {
+                is_listed || !(at == first && is_plain_name(arg) || parse_i64(arg).is_some())
+            }
+            "acl|deluser" | "acl|getuser" => !is_valid && !is_plain_name(arg),
+            "acl|dryrun" if !is_valid => at > 2 || !is_plain_name(arg),
             "ferricstore.token|revoke" => !is_id(arg),
             "ferricstore.follow|start" if is_valid => {
                 ["password", "key"].iter().any(|option| is_option(args[at - 1], option))
@@ -48,9 +57,14 @@ pub(super) fn of_command(entry: &CommandEntry, args: Args<'_>, is_valid: bool) -
         };
         if is_secret { HIDDEN.into() } else { quoted(arg) }
     };
-    let text = joined((1 + usize::from(name.contains('|'))..args.len()).map(show));
+    let text = joined((first..args.len()).map(show));
     let has_secrets = !secrets.is_empty() || text.contains(HIDDEN);
     (text, has_secrets || args.iter().any(|arg| is_token(arg)))
+}
+
+/// Whether an argument looks like the name of a host or user, and not like a URL or an ACL rule.
+fn is_plain_name(arg: &[u8]) -> bool {
+    arg.iter().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(byte))
 }
 
 /// A user's name, and its rules as `ACL LIST` has them.
