@@ -139,7 +139,8 @@ settings:
   THREADS: ""
   WATCHDOG_TIMEOUT: ""
   SPREAD_CLIENTS: ""
-  BIND_SCHEDULERS: ""
+  # Pods share the machine's cores, and cannot see each other.
+  BIND_SCHEDULERS: "off"
   SAVE_RDB: ""
   RDB_DIR: ""
   DBFILENAME: ""

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::ops::Range;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -46,6 +46,7 @@ pub(crate) struct ServiceBucket {
     /// Credentials that no message may repeat.
     secrets: Vec<Secret>,
     counters: Counters,
+    ignores_offsets: Once,
 }
 
 struct SharedPayload(Payload);
@@ -84,6 +85,7 @@ impl ServiceBucket {
             location: Location::Service(location.clone()).to_string(),
             secrets,
             counters: Counters::default(),
+            ignores_offsets: Once::new(),
         })
     }
 
@@ -220,8 +222,18 @@ impl ServiceBucket {
             && let Some(meta) = self.wait_for_listing(listing.try_next())?
         {
             // Some services, such as Azurite, list from the beginning whatever they are asked.
-            let name = self.name_of(&meta.location).filter(|name| Some(*name) > after);
-            objects.extend(name.map(|name| info(name, &meta)));
+            match self.name_of(&meta.location) {
+                Some(name) if Some(name) > after => objects.push(info(name, &meta)),
+                // Google includes the name after which to start.
+                Some(name) if Some(name) < after => self.ignores_offsets.call_once(|| {
+                    log::warn!(
+                        "{}: the service lists from the beginning whatever it is asked, so \
+                         listings get slower as the archive grows",
+                        self.location
+                    );
+                }),
+                _ => {}
+            }
         }
         Ok(objects)
     }

@@ -1,6 +1,7 @@
 //! Sends the library's requests, and turns the responses that report errors into [`Rejection`]s.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::TryStreamExt;
@@ -18,6 +19,13 @@ use crate::rejection::Rejection;
 const MAX_ATTEMPTS: usize = 16;
 /// No more of an error's body is read once it has this size.
 const MAX_ERROR_BYTES: usize = 64 << 10;
+/// Google allows one change a second for each name, and the library would repeat a request sooner.
+const RATE_LIMIT_PAUSE: Duration = Duration::from_millis(1100);
+const TOO_MANY_REQUESTS: u16 = 429;
+/// Short enough to fail before the request that needs the credentials does.
+const CREDENTIALS_TIMEOUT: Duration = Duration::from_secs(4);
+const NO_ANSWER: &str = "the metadata service does not answer; a container on EC2 needs a hop \
+                         limit of 2";
 
 /// An extension of an upload, with which the service refuses data that has changed on its way.
 #[derive(Clone)]
@@ -110,6 +118,9 @@ impl Transport {
         if head.status.is_success() && rejection.code.is_empty() {
             return Ok(HttpResponse::from_parts(head, body.into()));
         }
+        if status == TOO_MANY_REQUESTS {
+            tokio::time::sleep(RATE_LIMIT_PAUSE).await;
+        }
         Err(rejection.into())
     }
 
@@ -150,10 +161,13 @@ impl HttpService for Transport {
         'own: 'future,
     {
         Box::pin(async move {
-            self.exchange(request).await.map_err(|error| match self.purpose {
-                Purpose::Credentials => HttpError::new(error.kind(), NoCredentials(error.into())),
-                _ => error,
-            })
+            if !matches!(self.purpose, Purpose::Credentials) {
+                return self.exchange(request).await;
+            }
+            let outcome = tokio::time::timeout(CREDENTIALS_TIMEOUT, self.exchange(request)).await;
+            outcome
+                .map_err(|_| lasting(NoCredentials(NO_ANSWER.into())))?
+                .map_err(|error| HttpError::new(error.kind(), NoCredentials(error.into())))
         })
     }
 }

@@ -217,6 +217,33 @@ fn instance_credentials_are_used_only_on_request() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_metadata_service_that_never_answers_is_no_outage_of_the_bucket() {
+    let (endpoint, _) = serve("200 OK", "");
+    let settings = [("endpoint", endpoint.as_str()), ("instance-credentials", "true")];
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let agent = format!("http://{}", silent.local_addr().unwrap());
+    let variables = [
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", agent.as_str()),
+        ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "/dev/null"),
+    ];
+    let error =
+        open(Provider::S3, &settings, &variables).unwrap().get("a").unwrap_err().to_string();
+    assert!(error.contains("cannot get instance credentials") && error.contains("hop"), "{error}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_request_is_repeated_only_a_second_after_a_rate_limit() {
+    let (times, arrivals) = std::sync::mpsc::channel();
+    let note = move |_: &[u8]| times.send(std::time::Instant::now()).is_err();
+    let (endpoint, _) = serve_unless(note, "429 Too Many Requests", "");
+    assert!(matches!(open_at(&endpoint, &[]).get("a"), Err(Error::Unavailable(_))));
+    let arrivals: Vec<_> = arrivals.try_iter().collect();
+    assert!(arrivals.len() > 1 && arrivals.windows(2).all(|it| (it[1] - it[0]).as_secs() >= 1));
+}
+
+#[test]
 fn a_copy_that_fails_after_its_status_line_is_an_error() {
     let (endpoint, _) = serve("200 OK", "<Error><Code>ServiceUnavailable</Code></Error>");
     assert!(matches!(open_at(&endpoint, &[]).copy("a", "b"), Err(Error::Unavailable(_))));
