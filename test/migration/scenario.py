@@ -18,10 +18,10 @@ def launch(cleanup: ExitStack, servers: list[Process]) -> None:
         server.connect()
 
 
-def start_bullmq(cleanup: ExitStack, name: str, port: int) -> Process:
-    """A queue and its worker, which add and run jobs until they are stopped."""
+def start_bullmq(cleanup: ExitStack, name: str, port: int, script: Path = BULLMQ) -> Process:
+    """By default a queue and its worker, which add and run jobs until they are stopped."""
     client = Process(name)
-    client.command = ["bench/servers/workloads/node/run", BULLMQ]
+    client.command = ["bench/servers/workloads/node/run", script]
     client.env = {**os.environ, "SERVER_PORT": str(port), "RECONNECT_MS": "50"}
     cleanup.callback(client.kill)
     return client.launch()

@@ -7,9 +7,25 @@ from contextlib import ExitStack
 import distance
 from balancer import Balancer
 from distance import FAR
-from scenario import await_jobs, expect_smooth_moves, launch, start_bullmq, tool, verify
+from scenario import BULLMQ, await_jobs, expect_smooth_moves, launch, start_bullmq, tool, verify
 from servers import Node
-from support import HOST, form_cluster
+from support import HOST, form_cluster, wait_until
+
+
+def await_flows_and_messages(source: Node) -> None:
+    """Waits until new flows and messages arrive at this server, and not at the old source."""
+
+    def counts() -> list[int]:
+        client = source.client()
+        received = client("MGET", "received:first", "received:second")
+        return [client("LLEN", "bull:steps:wait"), *(int(it or 0) for it in received)]
+
+    before = wait_until("the counts can be read", counts)
+    wait_until(
+        "flows and messages arrive",
+        lambda: all(now >= old + 10 for now, old in zip(counts(), before, strict=True)),
+        interval=0.1,
+    )
 
 
 def run(cleanup: ExitStack, options: argparse.Namespace) -> None:
@@ -27,6 +43,8 @@ def run(cleanup: ExitStack, options: argparse.Namespace) -> None:
     address = Balancer([source.port])
     address.follow_master([source.port, standby.port])
     bullmq = start_bullmq(cleanup, f"{options.directory}/bullmq", address.port)
+    script = BULLMQ.with_name("flows.js")
+    flows = start_bullmq(cleanup, f"{options.directory}/flows", address.port, script)
     link = ["--follow", f"{FAR}:{source.port}", "--until-synced"]
     tool(options.server, "import", "-p", standby.port, *link)
     periods = {}
@@ -39,7 +57,9 @@ def run(cleanup: ExitStack, options: argparse.Namespace) -> None:
         periods[f"switchover {number}"] = (began, time.time())
         source, standby = standby, source
         assert standby.status()["full_syncs"] == 0
+        await_flows_and_messages(source)
     await_jobs(source, options.jobs)
+    flows.stop()
     expect_smooth_moves(bullmq, periods, options.max_pause)
     verify(options.server, source, standby)
 

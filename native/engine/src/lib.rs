@@ -33,7 +33,7 @@ pub use base::zeroed::ZeroedBuffer;
 pub use engine::Engine;
 pub use engine::capacity::{Capacity, Fit};
 pub use features::backup::{Attachment, BackupDone, BackupSummary, Companion};
-pub use features::cloud::{CloudOptions, CloudTier, Lease, OWNERSHIP_FILES};
+pub use features::cloud::{CloudOptions, CloudTier, Lease, OWNERSHIP_FILES, TIER_LOCATION_FILE};
 pub use features::{erasure, feed, history, replica};
 pub use ferric_io as io;
 pub use ferric_io::platform::trim_memory;

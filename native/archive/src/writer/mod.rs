@@ -302,6 +302,27 @@ impl Archiver {
         self.shared.status()
     }
 
+    /// How long after a new snapshot this archiver deletes all that is older.
+    ///
+    /// # Errors
+    /// It will not. The text says what has to happen instead, and continues "until".
+    pub fn expiry_delay_ms(&self) -> std::result::Result<u64, &'static str> {
+        let (status, settings) = (self.status(), &self.shared.settings);
+        if self.shared.state.lock().is_deleting_refused {
+            Err("the bucket's own rules expire its objects; this server may not delete them")
+        } else if status.role == Role::Copy {
+            Err("its owner's retention ends; this server is a copy, and has not taken it over")
+        } else if status.phase != Phase::Archiving
+            || status.role != Role::Owner
+            || status.error.is_some()
+        {
+            Err("archiving works, and its retention has passed; see archive_state in INFO")
+        } else {
+            // It keeps the snapshot from before its retention period, and always its last two.
+            Ok(settings.retention_ms.max(settings.snapshot_interval_ms))
+        }
+    }
+
     /// Uploads all writes so far without delay, and waits until they can be restored. Returns false
     /// if that is not the case within `timeout`.
     pub fn flush(&self, timeout: Duration) -> bool {

@@ -1,11 +1,13 @@
 //! The table of all settings.
 
 mod constants;
+mod local;
 mod rows;
 
 use std::sync::LazyLock;
 
 pub use constants::CONSTANTS;
+pub use local::may_differ;
 pub use rows::SECTIONS;
 
 use crate::setting::Setting;

@@ -47,6 +47,30 @@ pub fn is_auxiliary_file(name: &str) -> bool {
         || name.starts_with(crate::log::reserve::RESERVE_PREFIX)
 }
 
+/// Whether a store may have a file of this name in its directory.
+pub fn is_store_file(name: &str) -> bool {
+    let fixed = [
+        MANIFEST_FILE,
+        LOCK_FILE,
+        names::LIST,
+        names::OWNER_FILE,
+        names::NEW_STUB,
+        names::NEW_CACHE,
+        crate::engine::timeline::TIMELINE_FILE,
+    ];
+    let prefixes = [names::PREFIX, names::MERGED_PREFIX, names::CHECKPOINT_PREFIX];
+    fixed.contains(&name)
+        || OWNERSHIP_FILES.contains(&name)
+        || is_auxiliary_file(name)
+        || prefixes.iter().any(|prefix| id_in(name, prefix).is_some())
+}
+
+fn id_in(name: &str, prefix: &str) -> Option<u64> {
+    let hex = name.strip_prefix(prefix)?;
+    let id = u64::from_str_radix(hex, 16).ok()?;
+    (format!("{id:012x}") == hex && id < 1 << 48).then_some(id)
+}
+
 const UNKNOWN_EXTENT: &str = "its completeness is unknown: it does not record its files, so a \
     missing end of the log would go unnoticed";
 
@@ -133,11 +157,7 @@ fn names(io: &dyn Io, dir: &Path, report: &mut CheckReport) -> Result<Names, Ope
     for path in io.list(dir).map_err(OpenError::io("list", dir))? {
         let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
         let name = name.unwrap_or_default();
-        let id = |prefix: &str| {
-            let hex = name.strip_prefix(prefix)?;
-            let id = u64::from_str_radix(hex, 16).ok()?;
-            (format!("{id:012x}") == hex && id < 1 << 48).then_some(id)
-        };
+        let id = |prefix| id_in(&name, prefix);
         if name == MANIFEST_FILE {
             names.manifest = true;
         } else if name == names::LIST {
@@ -150,14 +170,7 @@ fn names(io: &dyn Io, dir: &Path, report: &mut CheckReport) -> Result<Names, Ope
             names.checkpoints.insert(id, path);
         } else if is_temporary(&name) {
             report.note(format!("{name}: unfinished or spare file, ignored"));
-        } else if name != LOCK_FILE
-            && name != crate::format::names::OWNER_FILE
-            && name != crate::engine::timeline::TIMELINE_FILE
-            && !OWNERSHIP_FILES.contains(&name.as_str())
-            && name != crate::maintenance::scrub::PROGRESS_FILE
-            && name != EXTENT_FILE
-            && !name.starts_with(crate::log::reserve::RESERVE_PREFIX)
-        {
+        } else if !is_store_file(&name) {
             report.others.push(path);
         }
     }

@@ -31,7 +31,7 @@ use crate::format::error::OpenError;
 use crate::keyspace::object::{Codec, NoObjects};
 
 pub use check::check;
-pub use layout::is_auxiliary_file;
+pub use layout::{is_auxiliary_file, is_store_file};
 pub use progress::Progress;
 pub use report::{
     ChangedKey, CheckReport, CorruptRange, Impact, KeyLoss, Loss, SalvageReport, StatReport, Totals,

@@ -10,6 +10,7 @@ use ferric_engine::account::Purpose;
 
 use crate::base::control::Control;
 use crate::node::buffers::charge_all;
+use crate::node::release::misses_refusals;
 use crate::node::server::Server;
 use crate::state::clients::streaming::STALLED;
 use crate::state::clients::{Client, Transport};
@@ -75,6 +76,7 @@ impl Server {
         };
         let intake = &self.clients().intake;
         intake.wake_all();
+        let is_releasing = self.current_release(now_ms) != 0;
         let must_disconnect = |client: &Arc<Client>| {
             let is_slow = client.is_too_slow(self.output_limit_of(client), now_ms)
                 || client.mailbox().is_overdue(limits.pubsub(), now_ms);
@@ -96,7 +98,12 @@ impl Server {
                     "it has stopped in the middle of a command, and others wait for its memory",
                 );
             }
-            is_slow || is_stalled || holds_up_others || is_idle(client, timeout_s, now_ms)
+            let is_released = is_releasing && misses_refusals(client);
+            is_slow
+                || is_stalled
+                || holds_up_others
+                || is_released
+                || is_idle(client, timeout_s, now_ms)
         };
         let (gone, mut others): (Vec<_>, Vec<_>) = clients.into_iter().partition(must_disconnect);
         if limit > 0 {

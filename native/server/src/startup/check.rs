@@ -118,6 +118,24 @@ pub fn check_conversion(settings: &Settings) -> Result<(), String> {
     }
 }
 
+/// Refuses to let the cloud tier follow the archive to a location that lacks its objects.
+///
+/// # Errors
+/// The error that the start fails with.
+pub fn check_tier_location(settings: &Settings) -> Result<(), String> {
+    let dir = Path::new(settings.get("data-dir").text().unwrap_or_default());
+    let is_inherited = settings.get("cloud-tier").text().is_none();
+    let recorded = std::fs::read_to_string(dir.join(ferric_engine::TIER_LOCATION_FILE));
+    match (recorded, settings.cloud_tier()?) {
+        (Ok(old), Some(new)) if is_inherited && old != new.to_string() => Err(format!(
+            "this store's cloud tier is in {old}/tier/, and does not move with the archive. Set \
+             FERRICSTORE_CLOUD_TIER={old}, and never delete that folder. If you have moved it \
+             yourself, set that variable to the new location"
+        )),
+        _ => Ok(()),
+    }
+}
+
 fn has_store(dir: &Path) -> bool {
     dir.join("STORE").exists()
 }

@@ -96,6 +96,7 @@ pub fn open(mut engine: Options, options: ServerOptions) -> Result<Server, OpenE
 pub fn begin_leading(server: &Server) -> Result<(), String> {
     server.opening().has_led.store(true, SeqCst);
     server.node.idle_times.begin_serving(server.engine().clock_ms());
+    server.node.pause.take_over(server.engine());
     let catalog =
         lead_group(server).and(lead_catalog(server)).and(copy_catalog_after_outage(server));
     begin_run(server);

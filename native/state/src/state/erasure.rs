@@ -77,6 +77,11 @@ impl Report {
 }
 
 impl Erasure {
+    /// Tells it from all others, also from those of a log that was salvaged or restored.
+    pub fn name(&self) -> String {
+        format!("{}/{}", self.number, self.started_ms)
+    }
+
     pub fn report_of(&self, node: &str) -> Option<&Report> {
         self.reports.iter().find(|report| report.node == node)
     }
@@ -154,6 +159,8 @@ pub struct Requests {
     pub rewrites: Mutex<Vec<Done>>,
     /// The clients that wait for all nodes, each with the number of its erasure.
     pub waiters: Mutex<Vec<(u64, Done)>>,
+    /// The [name](Erasure::name) of the latest erasure that this node's store has committed.
+    pub latest: Mutex<Option<String>>,
     is_woken: Mutex<bool>,
     woken: Condvar,
 }

@@ -18,6 +18,9 @@ const COSTLY_MISS_RATE: f64 = 10.0;
 pub(super) fn examine(settings: &Settings, data: &Path) -> Vec<Finding> {
     let limit = settings.get("cloud-tier-local-limit").integer::<u64>().unwrap_or(0);
     let was_used = data.join("TIER").exists();
+    if let Err(why) = ferric_server::config::startup::check_tier_location(settings) {
+        return vec![Finding::new(SUBJECT, "the archive's location has changed").problem(&why)];
+    }
     let location = match settings.cloud_tier() {
         Ok(Some(location)) if limit > 0 || was_used => location,
         Ok(None) if was_used => {

@@ -95,6 +95,7 @@ fn script(command: &str, arguments: &[String], mut env: Environment) -> Result<S
     if STARTING.contains(&command) {
         let settings = startup::load(&env)?;
         variables.extend(thread_variables(configure_threads(&settings), &env));
+        startup::check_tier_location(&settings)?;
         startup::check_conversion(&settings)?;
         notes.iter().for_each(|note| report(&format!("FerricStore: {note}")));
         let replaced: BTreeMap<_, _> = variables.keys().map(|it| (it, given.raw(it))).collect();

@@ -3,6 +3,7 @@
 //! The servers store every step, so this keeps no state, and continues wherever it finds them.
 //! `FERRICSTORE.FOLLOW SWITCH` describes the steps.
 
+mod compare;
 mod options;
 mod redis;
 mod side;
@@ -11,6 +12,7 @@ mod standby;
 use std::ffi::OsString;
 use std::time::{Duration, Instant};
 
+use crate::import::follow::COMMAND;
 use crate::{EXIT_FAILED, EXIT_OK, Outcome, print};
 pub(crate) use options::HELP;
 use options::Options;
@@ -21,6 +23,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const SEAL_INTERVAL: Duration = Duration::from_secs(1);
 /// Writers wait for the follower to catch up, so the fence waits until it is this close.
 const MAX_LAG_MS: u64 = 500;
+
+/// What has become of an attempt to promote B.
+enum Promotion {
+    Waiting,
+    Done,
+    /// B must not take over. The text continues its name.
+    Refused(String),
+}
 
 struct Switchover {
     a: Side,
@@ -113,18 +123,26 @@ impl Switchover {
         Ok(())
     }
 
+    /// The last step, because it may close this connection too. B accepts writes in any case.
+    fn release_clients(&mut self) {
+        if let Ok(Err(why)) = self.a.call(&[COMMAND, "SWITCH", "RELEASE"]) {
+            let remedy = "send CLIENT KILL TYPE normal and CLIENT KILL TYPE pubsub to each node";
+            say(&format!("{} cannot close its clients ({why}); {remedy}.", self.a));
+        }
+    }
+
     /// The command with which A would follow B.
     fn start_command(&self) -> Outcome<Vec<Vec<u8>>> {
         let follow = &self.options.follow;
         Ok(follow.start_command(follow.source.host_and_port(), false)?)
     }
 
-    /// Fences A, and polls `promote` with the ticket until that returns true. After the timeout, it
-    /// lifts the fence, provided that `withdraw` has made sure that B does not take over.
+    /// Fences A, and polls `promote` with the ticket until that decides. After a refusal or the timeout,
+    /// it lifts the fence, provided that `withdraw` has made sure that B does not take over.
     fn hand_over(
         &mut self,
         [successor, id]: [&str; 2],
-        promote: &dyn Fn(&mut Switchover, &str) -> Outcome<bool>,
+        promote: &dyn Fn(&mut Switchover, &str) -> Outcome<Promotion>,
         withdraw: &dyn Fn(&mut Switchover) -> Outcome<()>,
     ) -> Outcome<()> {
         let mut fence = self.start_command()?;
@@ -138,24 +156,28 @@ impl Switchover {
         }
         let mut ticket = String::new();
         let mut seal_at = began;
-        let is_promoted = self.wait(&mut |run| {
+        let mut promotion = Promotion::Waiting;
+        self.wait(&mut |run| {
             if Instant::now() >= seal_at {
                 ticket = run.a.step(&["SEAL", successor, id])?;
                 seal_at = Instant::now() + SEAL_INTERVAL;
             }
-            promote(run, &ticket)
+            promotion = promote(run, &ticket)?;
+            Ok(!matches!(promotion, Promotion::Waiting))
         })?;
-        if !is_promoted {
-            withdraw(self)?;
+        let failure = match promotion {
+            Promotion::Done => None,
+            Promotion::Waiting => Some("has not got the last write in time".into()),
+            Promotion::Refused(why) => Some(why),
+        };
+        if let Some(why) = &failure {
+            withdraw(self).map_err(|error| format!("{} {why}\n{error}", self.b))?;
             self.a.step(&["CANCEL", &ticket])?;
         }
         self.may_be_fenced = false;
         let Switchover { a, b, .. } = self;
-        if !is_promoted {
-            return Err(format!(
-                "{b} has not got the last write in time, so {a} accepts writes again"
-            )
-            .into());
+        if let Some(why) = failure {
+            return Err(format!("{b} {why}, so {a} accepts writes again").into());
         }
         let pause_ms = began.elapsed().as_millis();
         say(&format!("{b} accepts writes, {pause_ms} ms after the fence. Move the clients there."));

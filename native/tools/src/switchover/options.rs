@@ -16,7 +16,8 @@ switchover [options] A B
 
 Moves the writes from the FerricStore server A to B, which is its standby or its Redis replica. It
 prints what differs on B, fences A, waits until B has the last write, and promotes B. A then follows
-a standby without a copy. With Redis as B, it keeps its data and stays read-only.
+a standby without a copy. With Redis as B, it keeps its data and stays read-only. Finally, A closes
+its clients, so that they connect to B.
 
 At most one of them accepts writes at any time. If this is interrupted, run it again.
 

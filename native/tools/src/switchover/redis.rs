@@ -3,23 +3,18 @@
 //! Redis stores nothing of it, so the start of the source's ticket records the progress: 0, then
 //! the replication ID and offset at which Redis had the last write, and then [`PROMOTED`].
 
-use super::side::{Fields, Side};
-use super::{MAX_LAG_MS, Switchover, say};
-use crate::Outcome;
-use crate::client::{items, text};
+use std::time::{Duration, Instant};
 
-/// The settings that both servers have, and that applications notice.
-const SETTINGS: [&str; 6] = [
-    "databases",
-    "maxmemory",
-    "maxmemory-policy",
-    "notify-keyspace-events",
-    "proto-max-bulk-len",
-    "timeout",
-];
+use super::compare::{differences, missing_keys};
+use super::side::{Fields, Side};
+use super::{MAX_LAG_MS, POLL_INTERVAL, Promotion, Switchover, say};
+use crate::Outcome;
+use crate::client::text;
 
 /// As for the promotion of a standby.
 const MAX_CLOCK_AHEAD_US: u64 = 60_000_000;
+/// For how long the numbers of keys may differ, while the writers wait.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 const PROMOTED: &str = "promoted";
 
 pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
@@ -30,7 +25,10 @@ pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
     if replica.get("role") == "master" {
         if !std::mem::take(&mut run.may_be_fenced) {
             return Err(format!("{} is not a replica", run.b).into());
-        } else if progress != PROMOTED && !is_promoted_at(&replica, progress) {
+        } else if progress != PROMOTED
+            && !is_promoted_at(&replica, progress)
+            && !has_same_data(run)?
+        {
             return Err(undecided(run, "is a master, but may lack the last writes").into());
         }
         say(&format!("{} accepts writes already.", run.b));
@@ -51,7 +49,7 @@ pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
         )
         .into());
     }
-    let differences = differences(run)?;
+    let differences = differences(&mut run.a, &mut run.b)?;
     run.report(differences)?;
     check_promotion(&mut run.b)?;
     let [a, b] = [&mut run.a, &mut run.b].map(|it| it.ask(&["INFO", "server"]));
@@ -65,19 +63,57 @@ pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
     let promote = |run: &mut Switchover, ticket: &str| {
         let link = link(run)?;
         if link.get("ticket") != ticket {
-            return Ok(false);
+            return Ok(Promotion::Waiting);
+        }
+        // The ticket proves only that Redis has received the writes.
+        let loss = match loss_in(&Fields::split(text(&run.b.ask(&["INFO"])?).lines(), ':')) {
+            None => lasting_difference(run)?,
+            loss => loss,
+        };
+        if let Some(why) = loss {
+            return Ok(Promotion::Refused(why));
         }
         run.a.step(&["SEAL", &successor, &format!("{}.{}", link.get("id"), link.get("offset"))])?;
-        run.b.ask(&["REPLICAOF", "NO", "ONE"]).map(|_| true)
+        run.b.ask(&["REPLICAOF", "NO", "ONE"]).map(|_| Promotion::Done)
     };
     // Nothing can withdraw a REPLICAOF NO ONE that an earlier run may have on its way.
     let withdraw = |run: &mut Switchover| match !was_fenced && run.b.info()?.get("role") != "master"
     {
         true => Ok(()),
-        false => Err(undecided(run, "has not confirmed the last write in time").into()),
+        false => Err(undecided(run, "has not confirmed that it has all writes").into()),
     };
     run.hand_over([&successor, "0"], &promote, &withdraw)?;
     finish(run, &successor)
+}
+
+/// A Redis that has restarted no longer knows when it was promoted.
+fn has_same_data(run: &Switchover) -> Outcome<bool> {
+    say(&format!("{} is a master. Comparing its data with that of {}.", run.b, run.a));
+    crate::verify::are_equal(&run.options.endpoints)
+}
+
+/// Compares the numbers of keys. A hash whose last field expires makes them differ for a moment.
+fn lasting_difference(run: &mut Switchover) -> Outcome<Option<String>> {
+    let began = Instant::now();
+    loop {
+        let difference = missing_keys(&mut run.a, &mut run.b)?;
+        if difference.is_none() || began.elapsed() > COUNT_TIMEOUT {
+            return Ok(difference.map(|it| format!("{it} (`verify` names them)")));
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// What a replica's INFO says about writes that it has not kept.
+fn loss_in(info: &Fields) -> Option<String> {
+    let counters =
+        [("unexpected_error_replies", "skipped commands"), ("evicted_keys", "evicted keys")];
+    let (name, what) =
+        counters.into_iter().find(|(name, _)| !matches!(info.get(name), "" | "0"))?;
+    Some(format!(
+        "has {what} ({name} in its INFO). If `verify` finds no difference, send it CONFIG \
+         RESETSTAT; otherwise give it a new full copy first"
+    ))
 }
 
 /// Whether a master was a replica up to this replication ID and offset.
@@ -115,7 +151,9 @@ fn check_promotion(side: &mut Side) -> Outcome<()> {
     }
     let mut fields = Fields::split(text(&side.ask(&["INFO"])?).lines(), ':');
     // The report has already said so if the settings cannot be read.
-    if let Ok(settings) = side.call(&["CONFIG", "GET", "min-replicas-*"])? {
+    if let Ok(settings) =
+        side.call(&["CONFIG", "GET", "min-replicas-*", "stop-writes-*", "save"])?
+    {
         fields.0.extend(Fields::of_map(&settings).0);
     }
     let number = |name| fields.get(name).parse::<u64>().unwrap_or(0);
@@ -127,6 +165,14 @@ fn check_promotion(side: &mut Side) -> Outcome<()> {
         && number("min-replicas-to-write") > number("connected_slaves")
     {
         Err(format!("{side} would refuse writes; lower its min-replicas-to-write").into())
+    } else if fields.get("aof_last_write_status") == "err"
+        || fields.get("rdb_last_bgsave_status") == "err"
+            && fields.get("stop-writes-on-bgsave-error") != "no"
+            && fields.0.get("save").is_none_or(|points| !points.is_empty())
+    {
+        Err(format!("{side} would refuse writes, because it cannot save; see its log").into())
+    } else if let Some(why) = loss_in(&fields) {
+        Err(format!("{side} {why}").into())
     } else {
         Ok(())
     }
@@ -152,59 +198,8 @@ fn finish(run: &mut Switchover, successor: &str) -> Outcome<()> {
         say(&format!("The switchover is complete, but that cannot be stored: {why}"));
     }
     say(&format!("{} keeps its data, and stays read-only.", run.a));
+    run.release_clients();
     Ok(())
-}
-
-fn differences(run: &mut Switchover) -> Outcome<Vec<String>> {
-    type Read = fn(&mut Side) -> Outcome<Result<Fields, String>>;
-    let subjects: [(&str, Read); 3] =
-        [("users or their passwords", users), ("settings", settings), ("search indexes", indexes)];
-    let mut lines = Vec::new();
-    for (subject, read) in subjects {
-        match (read(&mut run.a)?, read(&mut run.b)?) {
-            (Ok(a), Ok(b)) => {
-                let names = a.0.iter().filter(|(name, value)| b.0.get(*name) != Some(value));
-                let names = Vec::from_iter(names.map(|(name, _)| name.as_str())).join(", ");
-                lines.extend(
-                    (!names.is_empty())
-                        .then(|| format!("these {subject} differ from the source's: {names}")),
-                );
-            }
-            (Err(why), _) | (_, Err(why)) => {
-                lines.push(format!("cannot compare the {subject}: {why}"))
-            }
-        }
-    }
-    Ok(lines)
-}
-
-/// The rules of each user, without those that releases show differently.
-fn users(side: &mut Side) -> Outcome<Result<Fields, String>> {
-    let user = |line| {
-        let line = text(line);
-        let mut words = line.split(' ').skip(1);
-        let name = words.next().unwrap_or_default().to_owned();
-        let is_implied =
-            |word: &&str| matches!(*word, "sanitize-payload" | "resetchannels" | "alldbs");
-        let mut rules: Vec<_> = words.filter(|word| !is_implied(word)).collect();
-        rules.sort_unstable();
-        (name, rules.join(" "))
-    };
-    let list = side.call(&["ACL", "LIST"])?;
-    Ok(list.as_ref().map(|it| Fields(items(it).iter().map(user).collect())).map_err(String::clone))
-}
-
-fn settings(side: &mut Side) -> Outcome<Result<Fields, String>> {
-    Ok(side.call(&[&["CONFIG", "GET"], &SETTINGS[..]].concat())?.map(|it| Fields::of_map(&it)))
-}
-
-fn indexes(side: &mut Side) -> Outcome<Result<Fields, String>> {
-    Ok(match side.call(&["FT._LIST"])? {
-        Err(why) if why.starts_with("ERR unknown command") => Ok(Fields::default()),
-        list => list.map(|it| {
-            Fields(items(&it).iter().map(|name| (text(name).into(), String::new())).collect())
-        }),
-    })
 }
 
 #[cfg(test)]

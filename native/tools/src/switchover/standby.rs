@@ -2,10 +2,11 @@
 
 use std::time::Instant;
 
+use super::compare::differences;
 use super::side::{Fields, Side};
-use super::{MAX_LAG_MS, Switchover, say};
+use super::{MAX_LAG_MS, Promotion, Switchover, say};
 use crate::Outcome;
-use crate::client::Connection;
+use crate::client::{Connection, text};
 use crate::import::follow::{COMMAND, Status};
 
 pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
@@ -25,7 +26,12 @@ pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
         true => run.b.status()?,
         false => await_current(run, |run| &mut run.b)?,
     };
-    run.report(status.text("warning").split_terminator("; ").map(String::from).collect())?;
+    let mut lines = differences(&mut run.a, &mut run.b)?;
+    // The standby compares only the settings that a cluster replicates.
+    let is_complete = !lines.iter().any(|line| line.starts_with("cannot"));
+    let warnings = status.text("warning").split_terminator("; ").map(String::from);
+    lines.extend(warnings.filter(|it| !(is_complete && it.starts_with("these settings differ"))));
+    run.report(lines)?;
     if run.options.is_dry_run {
         return Ok(());
     }
@@ -42,8 +48,8 @@ pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
         ticket,
         source.get("name"),
     ])? {
-        Ok(_) => Ok(true),
-        Err(error) if error.starts_with("TRYAGAIN") => Ok(false),
+        Ok(_) => Ok(Promotion::Done),
+        Err(error) if error.starts_with("TRYAGAIN") => Ok(Promotion::Waiting),
         Err(error) => Err(refusal(&run.b, &error).into()),
     };
     let withdraw = |run: &mut Switchover| run.b.ask(&[COMMAND, "RESUME"]).map(drop);
@@ -92,14 +98,20 @@ fn finish(run: &mut Switchover, source: &Fields, standby: &Fields) -> Outcome<()
 }
 
 /// Tries the login that A will use, while a mistake costs nothing.
-fn check_login(run: &Switchover) -> Outcome<()> {
+fn check_login(run: &mut Switchover) -> Outcome<()> {
     let mut endpoint = run.options.endpoints[1].clone();
     endpoint.user.clone_from(&run.options.follow.source.user);
     endpoint.password.clone_from(&run.options.follow.source.password);
     let reply = Connection::open(&endpoint).and_then(|mut it| it.ask(&["REPLCONF"]));
-    reply
-        .map(drop)
-        .map_err(|why| format!("{} could not follow {}: {why}; see --follow", run.a, run.b).into())
+    let mut failure = reply.err().map(|why| why.to_string());
+    let user = endpoint.user.as_deref().unwrap_or(b"default");
+    // The reply is an error only if this connection may not ask, and else names a denial.
+    if let Ok(verdict) = run.b.call(&[&b"ACL"[..], b"DRYRUN", user, b"PSYNC", b"?", b"-1"])? {
+        failure = failure.or(Some(text(&verdict).into_owned()).filter(|it| it != "OK"));
+    }
+    failure.map_or(Ok(()), |why| {
+        Err(format!("{} could not follow {}: {why}; see --follow", run.a, run.b).into())
+    })
 }
 
 /// Waits until a standby has a recent state from after this call.
@@ -121,7 +133,9 @@ fn await_current(run: &mut Switchover, side: fn(&mut Switchover) -> &mut Side) -
 }
 
 fn await_reversal(run: &mut Switchover) -> Outcome<()> {
-    await_current(run, |run| &mut run.a)
+    let reversal = await_current(run, |run| &mut run.a);
+    run.release_clients();
+    reversal
         .map_err(|why| format!("{why}\nIt stays read-only. Check --follow, and run this again"))?;
     say(&format!("{} is the standby of {}.", run.a, run.b));
     Ok(())

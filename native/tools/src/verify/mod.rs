@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 
+use crate::client::Endpoint;
 use crate::progress::Counter;
 use crate::{EXIT_FAILED, EXIT_OK, Outcome, print};
 pub(crate) use options::HELP;
@@ -51,6 +52,12 @@ pub(crate) fn run(args: &[OsString]) -> u8 {
             EXIT_FAILED
         }
     }
+}
+
+/// Whether two servers have the same keys and libraries.
+pub(crate) fn are_equal(endpoints: &[Endpoint; 2]) -> Outcome<bool> {
+    let options = Options { endpoints: endpoints.clone(), ..Options::default() };
+    Ok(compare(&options)?.finish(false).1 == EXIT_OK)
 }
 
 fn connect(options: &Options) -> Result<[Side; 2], String> {

@@ -58,19 +58,25 @@ pub(super) struct Options {
     pub progress: bool,
 }
 
+impl Default for Options {
+    fn default() -> Options {
+        Options {
+            endpoints: Default::default(),
+            databases: BTreeMap::new(),
+            expiry_tolerance_ms: None,
+            recheck: Duration::from_secs(1),
+            retry: Duration::from_secs(60),
+            allows_same: false,
+            show: 100,
+            json: false,
+            progress: false,
+        }
+    }
+}
+
 /// `None` means that help was requested.
 pub(super) fn parse(args: &[OsString]) -> Outcome<Option<Options>> {
-    let mut options = Options {
-        endpoints: Default::default(),
-        databases: BTreeMap::new(),
-        expiry_tolerance_ms: None,
-        recheck: Duration::from_secs(1),
-        retry: Duration::from_secs(60),
-        allows_same: false,
-        show: 100,
-        json: false,
-        progress: false,
-    };
+    let mut options = Options::default();
     let mut pair = Pair::default();
     let mut parser = Parser::from_args(args);
     while let Some(option) = pair.next_option(&mut parser)? {

@@ -40,7 +40,7 @@ use client::Signal;
 use downloads::Downloads;
 pub use leases::Lease;
 use mover::Mover;
-pub use owner::OWNERSHIP_FILES;
+pub use owner::{OWNERSHIP_FILES, TIER_LOCATION_FILE};
 pub(crate) use placement::Placement;
 pub use tier::{CloudOptions, CloudTier};
 

@@ -28,8 +28,11 @@ use crate::format::stub::{ObjectName, RANDOM_BITS, prefix};
 
 const FILE: &str = "TIER";
 const NEW_FILE: &str = "TIER.new";
+/// Has the location, as text, at which the store has last claimed a prefix.
+pub const TIER_LOCATION_FILE: &str = "TIER.location";
 /// The files in a data directory that say what it owns in a bucket.
-pub const OWNERSHIP_FILES: [&str; 5] = [FILE, NEW_FILE, TIER_MARKER, ARCHIVE_MARKER, STAMP_FILE];
+pub const OWNERSHIP_FILES: [&str; 6] =
+    [FILE, NEW_FILE, TIER_LOCATION_FILE, TIER_MARKER, ARCHIVE_MARKER, STAMP_FILE];
 const MAGIC: u64 = u64::from_le_bytes(*b"FRCTIER2");
 /// Number of 64-bit words before the holds, and the maximum bytes read from the file.
 const FIXED_WORDS: usize = 7;
@@ -96,6 +99,13 @@ fn hold_name(owner: u64, holder: u64) -> String {
     format!("{}/{holder:016x}", holds_folder(owner))
 }
 
+fn replace_file(tier: &CloudTier, name: &str, contents: &[u8]) -> std::io::Result<()> {
+    let unfinished = tier.dir.join(NEW_FILE);
+    crate::format::stub::create_afresh(&*tier.io, &unfinished)?.write_durable(contents, 0)?;
+    tier.io.rename(&unfinished, &tier.dir.join(name))?;
+    tier.io.sync_dir(&tier.dir)
+}
+
 /// This process's knowledge of its ownership.
 #[derive(Default)]
 pub(super) struct Owner {
@@ -108,6 +118,8 @@ pub(super) struct Owner {
     is_verified: bool,
     /// Whether the marker has this identity and the former prefixes.
     is_marked: bool,
+    /// Whether [`TIER_LOCATION_FILE`] has this location.
+    is_located: bool,
     /// The holds that are known to be in place.
     placed: BTreeSet<u64>,
 }
@@ -148,11 +160,7 @@ impl Owner {
     }
 
     fn save(&mut self, tier: &CloudTier, identity: Identity) -> Result<(), Failure> {
-        let unfinished = tier.dir.join(NEW_FILE);
-        crate::format::stub::create_afresh(&*tier.io, &unfinished)?
-            .write_durable(&identity.encode(), 0)?;
-        tier.io.rename(&unfinished, &tier.dir.join(FILE))?;
-        tier.io.sync_dir(&tier.dir)?;
+        replace_file(tier, FILE, &identity.encode())?;
         self.identity = Some(identity);
         Ok(())
     }
@@ -224,6 +232,15 @@ impl Owner {
                         // On a full disk only an upload makes space. The next call tries again.
                         tier.log_once
                             .log(Level::Error, &format!("cannot write {TIER_MARKER}: {error}"));
+                    }
+                }
+                if !self.is_located {
+                    match replace_file(tier, TIER_LOCATION_FILE, tier.location.as_bytes()) {
+                        Ok(()) => self.is_located = true,
+                        Err(error) => tier.log_once.log(
+                            Level::Error,
+                            &format!("cannot write {TIER_LOCATION_FILE}: {error}"),
+                        ),
                     }
                 }
                 return Ok(id);
@@ -352,10 +369,13 @@ impl Owner {
 
     /// Forgets a prefix that has no segments, so that later starts send no requests.
     pub(super) fn retire(&mut self, tier: &CloudTier) -> Result<(), Failure> {
-        match tier.io.remove(&tier.dir.join(FILE)) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
-            _ => *self = Owner::default(),
+        for name in [TIER_LOCATION_FILE, FILE] {
+            match tier.io.remove(&tier.dir.join(name)) {
+                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
+                _ => self.is_located = false,
+            }
         }
+        *self = Owner::default();
         Ok(tier.marker().remove()?)
     }
 }

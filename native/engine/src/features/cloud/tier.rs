@@ -77,7 +77,8 @@ pub(super) enum Failure {
     #[error(transparent)]
     Memory(#[from] NoMemory),
     #[error(
-        "the bucket lacks {0}, where this store's remote segments are; check FERRICSTORE_CLOUD_TIER"
+        "the bucket lacks {0}, where this store's remote segments are; set FERRICSTORE_CLOUD_TIER \
+         to the location that has it, and do not delete that folder"
     )]
     WrongBucket(String),
     /// The segment's frames are not intact, wherever they were read from.
@@ -160,6 +161,11 @@ impl CloudTier {
         };
         tier.has_history.store(Owner::has_history(&tier), Ordering::Relaxed);
         Arc::new(tier)
+    }
+
+    /// See [`CloudOptions::delete_delay`].
+    pub fn delete_delay(&self) -> Duration {
+        self.delete_delay
     }
 
     /// The tier behind [`Options::cloud`](crate::Options::cloud).

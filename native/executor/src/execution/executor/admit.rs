@@ -17,8 +17,9 @@ use crate::execution::sentinel;
 use crate::node::buffers::{CHARGE_STEP_BYTES, charge_client, queued_bytes};
 use crate::node::context::{Args, Outcome};
 use crate::node::discovery::Service;
-use crate::node::min_replicas::{lacks_replicas_for, requires_replicas};
+use crate::node::min_replicas::{begins_write, lacks_replicas_for, requires_replicas};
 use crate::node::seams::{Admission, WriteRequest};
+use crate::node::server::permit::READ_ONLY;
 use crate::state::acl::CallOrigin;
 use crate::state::refusal::{self, Refusal};
 use crate::state::transactions::Multi;
@@ -102,6 +103,14 @@ impl Batch<'_> {
         self.server
             .permit(self.session, entry, args, origin)
             .map_err(|text| Refusal::of(entry, text))?;
+        // As a whole, or its messages would be sent without its writes.
+        if entry.command.handler.is_none()
+            && self.server.is_read_only()
+            && self.session.source.is_none()
+            && begins_write(self.server, self.session, entry, args)
+        {
+            return Err(Refusal::of(entry, READ_ONLY));
+        }
         if self.session.service == Service::Cluster {
             redirect::check_slots(self.server, self.session, entry, args)
                 .map_err(|text| Refusal::of(entry, text))?;

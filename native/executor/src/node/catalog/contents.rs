@@ -22,6 +22,13 @@ const MAX_REMOVED: usize = 1_000;
 /// treat it like the entry of any removed item.
 const RECREATED: &[u8] = b"recreated ";
 
+/// Name prefix of the history of a removed item, whose name an erasure has replaced by its hash.
+const ERASED: &[u8] = b"erased ";
+
+fn erased_name(name: &[u8]) -> Vec<u8> {
+    [ERASED, &Sha256::digest(name)[..]].concat()
+}
+
 pub(super) fn fingerprint(value: Option<&Vec<u8>>) -> Fingerprint {
     value.map_or_else(Fingerprint::default, |value| Sha256::digest(value).into())
 }
@@ -88,6 +95,9 @@ impl Catalog {
 
     /// Sets or removes an item, and returns whether it existed.
     pub(super) fn set(&mut self, name: &[u8], value: Option<Vec<u8>>) -> bool {
+        if let Some(history) = self.history.remove(&erased_name(name)) {
+            self.history.entry(name.to_vec()).or_insert(history);
+        }
         if value.is_some() && self.history.contains_key(name) && !self.items.contains_key(name) {
             self.set(&[RECREATED, name].concat(), None);
         }
@@ -108,12 +118,29 @@ impl Catalog {
 
     /// Whether the item last took this value from a node's configuration.
     pub(super) fn was_configured_as(&self, name: &[u8], value: Fingerprint) -> bool {
-        self.history.get(name).is_some_and(|history| history.configured == Some(value))
+        self.history_of(name).is_some_and(|history| history.configured == Some(value))
     }
 
     /// Whether the item may have changed after a revision.
     pub(super) fn has_changed_since(&self, name: &[u8], revision: u64) -> bool {
-        self.history.get(name).map_or(self.forgotten, |history| history.revision) > revision
+        self.history_of(name).map_or(self.forgotten, |history| history.revision) > revision
+    }
+
+    fn history_of(&self, name: &[u8]) -> Option<&History> {
+        self.history.get(name).or_else(|| self.history.get(&erased_name(name)))
+    }
+
+    /// Replaces the names of removed items by their hashes. Returns whether there were any.
+    pub(super) fn erase_removed_names(&mut self) -> bool {
+        let has_removed_name = |name: &Vec<u8>, _: &mut History| {
+            let item = name.strip_prefix(RECREATED).unwrap_or(name);
+            !name.starts_with(ERASED) && !self.items.contains_key(item)
+        };
+        let removed: Vec<_> = self.history.extract_if(.., has_removed_name).collect();
+        // The next creation of an item notes again that it was recreated.
+        let kept = removed.iter().filter(|(name, _)| !name.starts_with(RECREATED));
+        self.history.extend(kept.map(|(name, history)| (erased_name(name), *history)));
+        !removed.is_empty()
     }
 
     /// The items that were removed and then set again after a revision.
@@ -164,6 +191,21 @@ impl Catalog {
 mod tests {
     use super::*;
     use crate::base::clock::wall_clock_us;
+
+    #[test]
+    fn an_erased_name_keeps_its_history() {
+        let first = Catalog::import(&Items::from([(b"ann".to_vec(), b"1".to_vec())]), 0);
+        let mut catalog = first.next();
+        for value in [None, Some(b"2".to_vec()), None] {
+            catalog.set(b"ann", value);
+        }
+        assert!(catalog.erase_removed_names() && !catalog.erase_removed_names());
+        assert!(!catalog.encode().windows(3).any(|it| it == b"ann"));
+        assert!(catalog.has_changed_since(b"ann", first.header.revision));
+        assert!(!catalog.has_changed_since(b"bob", first.header.revision));
+        catalog.set(b"ann", Some(b"3".to_vec()));
+        assert_eq!(catalog.recreated_since(first.header.revision).collect::<Vec<_>>(), [b"ann"]);
+    }
 
     #[test]
     fn the_history_is_bounded_and_errs_on_the_side_of_a_change() {

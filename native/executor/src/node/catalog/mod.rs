@@ -39,7 +39,7 @@ pub use contents::Catalog;
 pub use contents::Items;
 pub(crate) use libraries::PeerLibraries;
 pub use node::{adopt_catalog, follow_catalog};
-pub use node::{explain, files_of, predict};
+pub use node::{erase_removed_names, explain, files_of, predict};
 
 pub const KEY: &[u8] = b"catalog";
 /// Maximum size of the encoded catalog. Every change rewrites all of it.

@@ -232,6 +232,20 @@ pub fn adopt_catalog(server: &Server, items: &Items) -> Result<(), String> {
     server.wait_for_commit(written.map_err(explain)?)
 }
 
+/// Removes the names of deleted users from the leader's catalog, for an erasure.
+pub fn erase_removed_names(server: &Server) -> Result<(), Fault> {
+    server.with_access(|access| {
+        let stored = read_catalog(server, access)?;
+        let Stored::Installed(catalog) = &stored else { return Ok(()) };
+        let mut next = catalog.next();
+        if next.erase_removed_names() {
+            access.set_adds_data(false);
+            disconnect_revoked(server, &write_catalog(server, access, &stored, next)?);
+        }
+        Ok(())
+    })
+}
+
 /// Deletes the catalog from the store of a single server. That server keeps its users in files,
 /// so the catalog would be out of date if it became a cluster again.
 pub fn discard_catalog(server: &Server) {

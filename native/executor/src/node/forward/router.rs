@@ -380,6 +380,7 @@ impl Server {
         let listeners = listeners_of(self, hearing);
         if has_changed {
             router.target.store(link);
+            self.node.mesh.note_leader_change();
         }
         let is_cut_off = if leadership.is_some() {
             (state.leaderless_since, state.elected_since, state.is_down) = (None, None, false);

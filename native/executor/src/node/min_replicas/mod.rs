@@ -36,15 +36,30 @@ pub fn good_replicas(server: &Server) -> Option<usize> {
 /// of a live migration is a replica itself.
 #[inline]
 pub(crate) fn lacks_replicas(server: &Server) -> bool {
+    is_short_of_replicas(server) && server.serves() && !server.is_read_only()
+}
+
+/// Whether this node has too few followers to accept writes as a leader.
+#[inline]
+pub fn is_short_of_replicas(server: &Server) -> bool {
     let is_short = |count| (count as i64) < server.config().tunables().min_replicas.get();
-    (server.awaits_second_voter() || good_replicas(server).is_some_and(is_short))
-        && server.serves()
-        && !server.is_read_only()
+    server.awaits_second_voter() || good_replicas(server).is_some_and(is_short)
 }
 
 /// Whether this command has to be refused. EXEC is a write if one of its commands is.
 #[cold]
 pub(crate) fn lacks_replicas_for(
+    server: &Server,
+    session: &Session,
+    entry: &CommandEntry,
+    args: Args<'_>,
+) -> bool {
+    begins_write(server, session, entry, args) && lacks_replicas(server)
+}
+
+/// Whether this is a write, a script that declares writes, or the EXEC of one, that has yet to begin.
+#[cold]
+pub(crate) fn begins_write(
     server: &Server,
     session: &Session,
     entry: &CommandEntry,
@@ -59,9 +74,7 @@ pub(crate) fn lacks_replicas_for(
     };
     // A command that has waited for a job is admitted again, but may have had an effect.
     let has_begun = session.job().is_some() || session.running.sent_keys.is_some();
-    (writes(entry, args) || entry.is(Trait::RunsTransaction) && queue_writes())
-        && !has_begun
-        && lacks_replicas(server)
+    (writes(entry, args) || entry.is(Trait::RunsTransaction) && queue_writes()) && !has_begun
 }
 
 /// Warns at the start of a single server, whose configuration may come from a Redis primary.

@@ -23,6 +23,7 @@ use crate::node::gate::Gates;
 use crate::node::observer::KeyspaceObserver;
 use crate::node::once::count::IdCount;
 use crate::node::opening::{Opening, Openings};
+use crate::node::release::Release;
 use crate::node::seams::Seams;
 use crate::node::session::Session;
 use crate::state::acl::{Acl, CommandSet, File};
@@ -88,6 +89,7 @@ pub struct Node {
     listeners: Listeners,
     pub discovery: Discovery,
     pub pause: Arc<Pause>,
+    pub(crate) release: Release,
     pub gates: Gates,
     pub scripts: Scripts,
     pub migration: Arc<replicaof::State>,
@@ -141,6 +143,7 @@ impl Node {
             catalog: catalog::State::new(startup),
             listeners: Listeners::default(),
             pause,
+            release: Release::default(),
             migration: Arc::default(),
             gates,
             run_id: random_hex(),

@@ -26,6 +26,7 @@ fn pause(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let server = ctx.caller.server;
     server.node.pause.begin(scope, steady_ms().saturating_add(millis));
     server.node.pause.hold_expiry(server.engine());
+    server.node.mesh.wake_inbound();
     ctx.reply.ok();
     Ok(())
 }
@@ -33,6 +34,7 @@ fn pause(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 /// `CLIENT UNPAUSE`
 fn unpause(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     ctx.caller.server.node.pause.end();
+    ctx.caller.server.node.mesh.wake_inbound();
     ctx.reply.ok();
     Ok(())
 }

@@ -6,6 +6,7 @@
 //!  source   SEAL    logs a ticket, which reaches the followers after the last write
 //!  standby  ACCEPT  takes over if it has that ticket, and stores it with its own position
 //!  source           sees its ticket in the successor's greeting, and follows from that position
+//!  source   RELEASE closes its clients on all nodes, so that they move to the successor
 //! ```
 //!
 //! Each step is stored before its reply, and can be repeated. A ticket is valid only under the
@@ -19,10 +20,12 @@ use ferric_runtime::random::random_u64;
 use super::{
     accept_writes, add_login, await_sync, change, check_promotion, exceeds_maxmemory, store,
 };
+use crate::base::clock::steady_ms;
 use crate::features::replicaof::CUT_BACK;
 use crate::features::replicas::standby::history_name;
 use crate::node::catalog::explain;
 use crate::node::context::{Args, Context, Fault, Outcome};
+use crate::node::min_replicas::is_short_of_replicas;
 use crate::state::feed::consumers::{self, Consumer};
 use crate::state::feed::cursor::{Signer, fault_of};
 use crate::state::replicaof::records::{
@@ -54,6 +57,7 @@ pub(super) fn run(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         (b"SEAL", [successor, id]) => seal(ctx, name(successor)?, name(id)?),
         (b"ACCEPT", [ticket, predecessor]) => accept(ctx, name(ticket)?, name(predecessor)?),
         (b"CANCEL", [ticket]) => cancel(ctx, name(ticket)?),
+        (b"RELEASE", []) => release(ctx),
         _ => Err(SYNTAX),
     }
 }
@@ -75,7 +79,12 @@ fn status(ctx: &mut Context<'_, '_>) -> Outcome {
     let server = ctx.caller.server;
     let position = position(ctx)?;
     let history = history::read(ctx.access)?;
-    let obstacle = check_successor(ctx, &position).err().map(explain);
+    let obstacle =
+        check_successor(ctx, &position).and_then(|()| check_writable(ctx)).err().map(explain);
+    let options = server.config().options();
+    let mut disabled: Vec<_> =
+        options.disabled_commands.iter().map(|it| it.to_lowercase()).collect();
+    disabled.sort_unstable();
     let handover = position.handover.unwrap_or_default();
     let mut name = format!("{:016x}", server.engine().timeline().0);
     if position.is_standby {
@@ -90,6 +99,9 @@ fn status(ctx: &mut Context<'_, '_>) -> Outcome {
         ("successor", handover.successor),
         ("ticket", handover.ticket),
         ("accepted", history.succession.ticket),
+        // CONFIG GET does not show these settings.
+        ("scripting", options.scripting.to_string()),
+        ("disabled-commands", disabled.join(",")),
     ];
     ctx.reply.map(fields.len());
     for (name, value) in fields {
@@ -124,6 +136,35 @@ fn check_successor(ctx: &mut Context<'_, '_>, position: &Position) -> Outcome {
         return Err(NOT_READY);
     }
     check_promotion(server, position, exceeds_maxmemory(ctx))
+}
+
+/// Refuses a successor that would refuse writes. A promotion after a loss has no other choice.
+fn check_writable(ctx: &mut Context<'_, '_>) -> Outcome {
+    let server = ctx.caller.server;
+    let why = if is_short_of_replicas(server) {
+        "it has fewer followers than min-replicas-to-write, or than a restored cluster needs"
+    } else if exceeds_maxmemory(ctx) {
+        "its data exceeds maxmemory"
+    } else if server.engine().paused().is_some() || server.engine().failure().is_some() {
+        "its disk is full or has failed"
+    } else if server.archiving().is_some_and(|it| it.archiver().status().is_refusing_writes) {
+        "its archive's backlog is full"
+    } else if server.node.pause.is_in_effect(steady_ms()) {
+        "its clients are paused"
+    } else {
+        return Ok(());
+    };
+    Err(format!("ERR the successor would refuse writes, because {why}").into())
+}
+
+/// `RELEASE`
+fn release(ctx: &mut Context<'_, '_>) -> Outcome {
+    if !ctx.caller.server.is_read_only() {
+        return Err(CONFLICT);
+    }
+    ctx.caller.server.release_clients(random_u64().max(1), Some(ctx.caller.session.id()));
+    ctx.reply.ok();
+    Ok(())
 }
 
 /// `FENCE successor host port [option ...]`, with the options of START.

@@ -1,13 +1,13 @@
 //! One node's part of an erasure.
 
-use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::path::Path;
+use std::time::{Duration, Instant};
 
 use ferric_archive::time::show;
 use ferric_engine::erasure::{Awaited, Boundary, Progress};
 use ferric_runtime::time;
 
+use super::copies::{find_copies, is_kept};
 use super::prepare::Preparation;
 use crate::node::server::Server;
 use crate::state::erasure::{Erasure, Report, State};
@@ -17,11 +17,11 @@ use crate::state::erasure::{Erasure, Report, State};
 const MAX_WAIT: Duration = Duration::from_secs(90);
 /// How long the preparation runs between two pauses.
 const WORK_SLICE: Duration = Duration::from_millis(10);
-/// Copies that a report lists at most.
-pub(super) const MAX_COPIES: usize = 100;
 
 pub(super) const PAUSED: &str = "compaction is paused; run FERRICSTORE.MERGE RESUME";
 const FOR_LEADER: &str = "for the leader";
+const FOR_DELETE_DELAY: &str = "for the cloud tier to delete old objects after its delete delay; \
+     if that has passed, see cloud_tier_state and cloud_tier_holds in INFO";
 
 pub(super) enum Activity {
     Running(String),
@@ -70,10 +70,10 @@ impl LocalErasure {
     /// Continues, and returns the node's report.
     pub(super) fn step(&mut self, server: &Server, erasure: &Erasure) -> Report {
         if let Some(report) = &mut self.finished {
-            if report.copies.len() < MAX_COPIES {
-                report.copies.retain(|path| may_have_older_data(Path::new(path), erasure));
-            } else if let Ok(copies) = find_copies(server, erasure) {
-                // Those that did not fit take the places of deleted ones.
+            // One that is gone may have been renamed, or may make room for one that did not fit.
+            if !report.copies.iter().all(|path| is_kept(server, Path::new(path), erasure))
+                && let Ok(copies) = find_copies(server, erasure)
+            {
                 report.copies = copies;
             }
             return report.clone();
@@ -142,15 +142,18 @@ impl LocalErasure {
                 Awaited::Nodes => "for other nodes to receive the older log",
                 Awaited::Pin => "for the archive to upload the older log",
                 Awaited::Reader => "for consumers, replicas or a move to read the older log",
-                Awaited::CloudTier => {
-                    "for the cloud tier to delete old objects after its delete delay; \
-                     if that has passed, see cloud_tier_state and cloud_tier_holds in INFO"
-                }
+                Awaited::CloudTier => FOR_DELETE_DELAY,
             }),
             Progress::Failed(why) => Activity::Failed(why),
             Progress::Done => Activity::Done,
         }
     }
+}
+
+/// Whether a node is blocked only by a delete delay that is longer than any wait.
+pub(super) fn awaits_long_delete_delay(server: &Server, report: &Report) -> bool {
+    report.detail.ends_with(FOR_DELETE_DELAY)
+        && server.engine().cloud().is_some_and(|tier| tier.delete_delay() > MAX_WAIT * 2 / 3)
 }
 
 fn finish(server: &Server, erasure: &Erasure, copies: Vec<String>) -> Report {
@@ -170,41 +173,4 @@ fn finish(server: &Server, erasure: &Erasure, copies: Vec<String>) -> Report {
         finished_ms: server.engine().clock_ms(),
         copies,
     }
-}
-
-fn find_copies(server: &Server, erasure: &Erasure) -> io::Result<Vec<String>> {
-    let copies = possible_copies(server)?.into_iter().filter(|it| may_have_older_data(it, erasure));
-    Ok(copies.take(MAX_COPIES).map(|path| path.display().to_string()).collect())
-}
-
-/// Redis's files, and every other directory in the data directory: stores that were kept aside,
-/// exports in progress, and whatever an operator has put there.
-fn possible_copies(server: &Server) -> io::Result<Vec<PathBuf>> {
-    let own = [server.engine().directory(), &server.search().directory().path];
-    let mut paths = match Path::new(&server.config().options().data_dir).read_dir() {
-        Ok(entries) => entries.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?,
-        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-        Err(error) => return Err(error),
-    };
-    paths.retain(|it| it.is_dir() && !own.contains(&it.as_path()));
-    paths.extend(server.config().redis_files().paths().cloned());
-    paths.sort();
-    paths.dedup();
-    Ok(paths)
-}
-
-/// What cannot be examined counts, except `lost+found`, which only root can read on most volumes.
-pub(super) fn may_have_older_data(path: &Path, erasure: &Erasure) -> bool {
-    let examine = || -> io::Result<bool> {
-        let metadata = path.metadata()?;
-        if metadata.is_dir() {
-            let mut files = path.read_dir()?.map(|entry| entry?.metadata());
-            return Ok(files.any(|file| !file.is_ok_and(|it| it.len() == 0)));
-        }
-        Ok(metadata.modified()? <= UNIX_EPOCH + Duration::from_millis(erasure.started_ms))
-    };
-    examine().unwrap_or_else(|error| {
-        !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
-            && !path.ends_with("lost+found")
-    })
 }

@@ -4,6 +4,7 @@
 //! the leader [prepares](prepare) the log, and then [each node](local) compacts its own files. It
 //! [reports](leader) its progress in the record, from which the [status] is made.
 
+mod copies;
 pub(crate) mod leader;
 mod local;
 mod prepare;
@@ -91,6 +92,7 @@ impl Eraser {
         }
         // The status reports a record that stays unreadable.
         let Ok(Some(erasure)) = committed_erasure(server) else { return false };
+        *server.node.erasures.latest.lock() = Some(erasure.name());
         self.local.take_if(|local| !local.is_for(server, &erasure));
         let local = self.local.get_or_insert_with(|| LocalErasure::new(server, &erasure));
         let report = local.step(server, &erasure);
@@ -145,7 +147,14 @@ impl Eraser {
             }
             State::Running | State::Waiting => None,
         };
-        blocked.inspect(|report| self.fail_rewrites(server, &report.detail));
+        match blocked {
+            // The files are rewritten, and the operator has chosen to keep the objects.
+            Some(report) if local::awaits_long_delete_delay(server, report) => {
+                self.rewrites.drain(..).for_each(|done| done(Ok(())));
+            }
+            Some(report) => self.fail_rewrites(server, &report.detail),
+            None => {}
+        }
     }
 
     /// Ends the calls of `BGREWRITEAOF` with a compaction, which frees what space it can.

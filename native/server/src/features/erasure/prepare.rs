@@ -9,7 +9,7 @@ use ferric_engine::{Lsn, Meta, WriteError};
 use ferric_values::Kind;
 
 use super::local::{Activity, PAUSED};
-use crate::node::catalog::explain;
+use crate::node::catalog::{self, explain};
 use crate::node::context::Fault;
 use crate::node::once;
 use crate::node::server::Server;
@@ -146,6 +146,8 @@ impl Preparation {
     ) -> Result<(), Fault> {
         if name.starts_with(once::PREFIX) {
             self.once_until_ms = self.once_until_ms.max(meta.expiry_ms);
+        } else if name == catalog::KEY {
+            catalog::erase_removed_names(server)?;
         } else if name == renames::KEY {
             // It has names of keys, and only readers of the log need it.
             server.with_access(|access| {

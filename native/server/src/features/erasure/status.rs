@@ -1,8 +1,8 @@
 //! The leader's list of the places that had older data, with the state of each.
 
+use ferric_archive::Archiver;
 use ferric_archive::time::show;
 use ferric_engine::Access;
-use ferric_values::numbers::parse_i64;
 
 use crate::node::context::Fault;
 use crate::node::server::Server;
@@ -72,7 +72,7 @@ pub(crate) fn rows(server: &Server, access: &mut Access<'_>) -> Result<Vec<Row>,
     let finished_ms =
         erasure.reports.iter().map(|it| it.finished_ms).max().filter(|_| has_finished);
     if let Some(archiving) = server.archiving() {
-        let until = archive_expiry(server, finished_ms);
+        let until = archive_expiry(&archiving.archiver(), finished_ms);
         rows.push(kept(format!("archive {}", archiving.location), &until));
     }
     // A restored, moved or replaced store leaves a prefix behind, of which no server knows.
@@ -139,17 +139,13 @@ fn add_readers(
     Ok(())
 }
 
-/// The archive keeps the snapshot from before its retention period, and always its last two.
-fn archive_expiry(server: &Server, finished_ms: Option<u64>) -> String {
-    let names: [&[u8]; 2] = [b"archive-retention", b"archive-snapshot-interval"];
-    let settings = server.config().get(|name| names.contains(&name));
-    let seconds = settings.iter().filter_map(|(_, value)| parse_i64(value)).max();
+fn archive_expiry(archiver: &Archiver, finished_ms: Option<u64>) -> String {
     let condition = "it has two later snapshots, and the first is older than its retention";
-    match finished_ms.zip(seconds) {
-        Some((finished_ms, seconds)) => {
-            let expiry_ms = finished_ms.saturating_add(seconds.unsigned_abs().saturating_mul(1000));
-            format!("about {}, when {condition}", show(expiry_ms))
+    match (archiver.expiry_delay_ms(), finished_ms) {
+        (Err(condition), _) => condition.into(),
+        (Ok(delay_ms), Some(finished_ms)) => {
+            format!("about {}, when {condition}", show(finished_ms.saturating_add(delay_ms)))
         }
-        None => condition.into(),
+        (Ok(_), None) => condition.into(),
     }
 }

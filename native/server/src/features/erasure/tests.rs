@@ -7,8 +7,8 @@ use ferric_engine::io::{Io, OpenMode};
 use ferric_runtime::sync::Mutex;
 use ferric_test_support::{TempDir, eventually};
 
-use super::local::{MAX_COPIES, may_have_older_data};
-use super::{Eraser, Erasure};
+use super::Eraser;
+use super::copies::{MAX_COPIES, may_have_data};
 use crate::base::options::ServerOptions;
 use crate::testing::store::{Store, manual, open_with};
 use crate::testing::{Fixture, outlive_ttl};
@@ -287,10 +287,10 @@ fn a_copy_that_cannot_be_examined_is_not_taken_for_deleted() {
     let dir = TempDir::new();
     for (name, is_listed) in [("dump.rdb", true), ("lost+found", false)] {
         let path = dir.path().join(name);
-        assert!(!may_have_older_data(&path, &Erasure::default()));
+        assert!(!may_have_data(&path));
         // Unlike a lack of permission, a loop of links is an error for root too.
         std::os::unix::fs::symlink(&path, &path).expect("a link");
-        assert_eq!(may_have_older_data(&path, &Erasure::default()), is_listed, "{name}");
+        assert_eq!(may_have_data(&path), is_listed, "{name}");
     }
 }
 
@@ -326,6 +326,21 @@ fn copies_that_did_not_fit_in_the_report_are_listed_once_others_are_deleted() {
     run_until(&mut store, "copy000", |_| {});
     std::fs::remove_dir_all(copy(0)).expect("removed");
     run_until(&mut store, &format!("copy{MAX_COPIES}"), |_| {});
+}
+
+#[test]
+fn every_foreign_file_is_listed_however_new_it_is_and_after_a_rename() {
+    let dir = TempDir::new();
+    let mut store = open_beside(dir.path());
+    for name in ["notes.txt", "users.acl", "segment-000000000001"] {
+        std::fs::write(dir.path().join(name), "secret").expect("written");
+    }
+    store.write("FERRICSTORE.ERASE START");
+    run_until(&mut store, "notes.txt", |_| {});
+    let status = store.say("FERRICSTORE.ERASE STATUS");
+    assert!(!status.contains("users.acl") && !status.contains("segment-"), "{status}");
+    std::fs::rename(dir.path().join("notes.txt"), dir.path().join("old.txt")).expect("renamed");
+    run_until(&mut store, "old.txt", |_| {});
 }
 
 #[test]

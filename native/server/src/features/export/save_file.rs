@@ -16,8 +16,11 @@ use crate::state::acl;
 use crate::state::export::summary::{Error, Summary};
 
 /// In the data directory: a line with the [`fingerprint`] of each of the last two saves. Any other
-/// file is kept, also an older one of FerricStore's that someone has put there to restore it.
-const RECORD: &str = "LAST_SAVE";
+/// file is kept, also an older one of FerricStore's that someone has put there to restore it. A
+/// further line names the erasure that the last save has followed in the log.
+pub(crate) const SAVE_RECORD: &str = "LAST_SAVE";
+/// A kept file has this and a number after its name.
+pub(crate) const KEPT_SUFFIX: &str = ".kept-";
 /// Bounds the kept files if another server keeps writing to the same place.
 const MAX_KEPT_FILES: u32 = 9;
 /// Space that a save leaves for the log's next segment, beyond the engine's reserve.
@@ -29,6 +32,8 @@ pub(crate) struct SaveFile {
     record: acl::File,
     lock: Arc<Mutex<Option<File>>>,
     pacer: Pacer,
+    /// The latest erasure before the save began.
+    erasure: Option<String>,
     /// The engine's disk reserve.
     pub(super) reserve_bytes: u64,
 }
@@ -36,10 +41,12 @@ pub(crate) struct SaveFile {
 impl SaveFile {
     pub(super) fn new(server: &Server, path: &Path) -> SaveFile {
         let data_dir = PathBuf::from(&server.config().options().data_dir);
-        let record = acl::File::new(Arc::clone(server.node.settings.io()), data_dir.join(RECORD));
+        let record =
+            acl::File::new(Arc::clone(server.node.settings.io()), data_dir.join(SAVE_RECORD));
         let lock = Arc::clone(&server.node.saving.lock);
         let pacer = server.engine().pacer().urgent();
-        SaveFile { path: path.to_owned(), data_dir, record, lock, pacer, reserve_bytes: 0 }
+        let erasure = server.node.erasures.latest.lock().clone();
+        SaveFile { path: path.to_owned(), data_dir, record, lock, pacer, erasure, reserve_bytes: 0 }
     }
 
     /// Writes the file, for which `encode` produces `length` bytes.
@@ -104,6 +111,9 @@ impl SaveFile {
     fn commit(&self, output: OutputFile) -> io::Result<()> {
         output.partial().sync_all()?;
         let mut own = fingerprint(output.partial())?;
+        if let Some(erasure) = &self.erasure {
+            own += &format!("\n{}", erasure_line(&own, erasure));
+        }
         if let Some(path) = if_found(fs::canonicalize(&self.path))? {
             let record = self.record.read_if_present()?.unwrap_or_default();
             let record = String::from_utf8_lossy(&record);
@@ -119,6 +129,18 @@ impl SaveFile {
     }
 }
 
+fn erasure_line(fingerprint: &str, erasure: &str) -> String {
+    format!("{fingerprint} after erasure {erasure}")
+}
+
+/// Whether this server has begun to save the file after the erasure with this name.
+pub(crate) fn is_saved_after(server: &Server, path: &Path, erasure: &str) -> bool {
+    let record = SaveFile::new(server, path).record.read().unwrap_or_default();
+    File::open(path).and_then(|file| fingerprint(&file)).is_ok_and(|found| {
+        String::from_utf8_lossy(&record).lines().any(|it| it == erasure_line(&found, erasure))
+    })
+}
+
 /// The length of an RDB file, and the checksum at its end.
 fn fingerprint(file: &File) -> io::Result<String> {
     let length = file.metadata()?.len();
@@ -130,7 +152,7 @@ fn fingerprint(file: &File) -> io::Result<String> {
 fn keep(path: &Path) -> io::Result<()> {
     for number in 1..=MAX_KEPT_FILES {
         let mut kept = path.as_os_str().to_owned();
-        kept.push(format!(".kept-{number}"));
+        kept.push(format!("{KEPT_SUFFIX}{number}"));
         if if_found(fs::symlink_metadata(&kept))?.is_none() {
             // A link leaves no moment without a file, but another user's file may not be linked.
             fs::hard_link(path, &kept).or_else(|_| fs::rename(path, &kept))?;

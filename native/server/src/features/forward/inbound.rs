@@ -17,6 +17,7 @@ use ferric_sharding::Map;
 
 use super::order::Order;
 use super::{Endpoint, SUSPECT_MS, heartbeat_interval_ms, send_map};
+use crate::base::clock::steady_ms;
 use crate::base::progress::Exclusive;
 use crate::node::catalog::libraries::announced_libraries;
 use crate::node::catalog::libraries::libraries_for_peer;
@@ -24,6 +25,7 @@ use crate::node::forward::served::LastWrites;
 use crate::node::groups::receive_map;
 use crate::node::opening::Current;
 use crate::node::server::Server;
+use crate::state::clients::pause::Scope;
 use crate::state::forward::marks::{Mark, Origin};
 use crate::state::forward::mesh::{Interest, SentMarks};
 use crate::state::forward::outbox::Outbox;
@@ -66,6 +68,16 @@ impl Events {
     }
 }
 
+/// The parts of [`Message::Status`] whose change is announced at once.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Status {
+    role: Role,
+    leadership: u64,
+    cluster: u64,
+    pause: Option<(Scope, u64)>,
+    release: u64,
+}
+
 /// One lane of a link that another node has opened to this one.
 pub struct Inbound {
     server: Arc<Server>,
@@ -91,8 +103,10 @@ pub struct Inbound {
     timers: BTreeSet<(u64, u64)>,
     /// Scripts that have yet to be sent to the peer.
     scripts: Vec<Arc<Script>>,
-    /// The role, leadership ID and cluster tag last sent to the peer.
-    status: Option<(Role, u64, u64)>,
+    /// The number of changes of the leader when `scripts` was filled.
+    leader_changes: u64,
+    /// What was last sent to the peer.
+    status: Option<Status>,
     sent_map: Arc<[u8]>,
     /// Set if the peer takes marks.
     sent_marks: Option<SentMarks>,
@@ -176,6 +190,7 @@ impl Inbound {
             awaited: 0,
             timers: BTreeSet::new(),
             scripts: Vec::new(),
+            leader_changes: server.node.mesh.leader_changes(),
             status: None,
             sent_map: Arc::default(),
             sent_marks: None,
@@ -291,7 +306,15 @@ impl Inbound {
         if role == Role::Leads {
             self.send_catalog();
         }
-        if self.status.replace((role, leadership, cluster)) != Some((role, leadership, cluster)) {
+        let now_ms = steady_ms();
+        let (pause, release) = match role {
+            Role::Leads => {
+                (self.server.node.pause.announce(now_ms), self.server.current_release(now_ms))
+            }
+            _ => (None, 0),
+        };
+        let status = Status { role, leadership, cluster, pause, release };
+        if self.status.replace(status) != Some(status) {
             let libraries = if role == Role::Leads { announced_libraries(&self.server) } else { 0 };
             let settled = Added(self.settle_receipts());
             self.outbox.push(Message::Status {
@@ -303,6 +326,9 @@ impl Inbound {
                 libraries: Added(libraries),
                 token: Added(self.trunk.token()),
                 settled,
+                paused_ms: Added(pause.map_or(0, |(_, until_ms)| until_ms - now_ms)),
+                pauses_all: Added(pause.is_some_and(|(scope, _)| scope == Scope::All)),
+                release: Added(release),
             });
         }
     }
@@ -338,6 +364,11 @@ impl Inbound {
     }
 
     fn send_scripts(&mut self) {
+        let changes = self.server.node.mesh.leader_changes();
+        if std::mem::replace(&mut self.leader_changes, changes) != changes {
+            // The peer may lead next, and have missed the last scripts of the previous leader.
+            self.scripts = self.server.node.scripts.all();
+        }
         while !self.scripts.is_empty() && self.outbox.len() < SCRIPT_BYTES {
             if let Some((source, is_loaded)) =
                 self.scripts.pop().as_deref().and_then(Script::cached)

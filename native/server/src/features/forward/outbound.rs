@@ -10,6 +10,7 @@ use ferric_sharding::Map;
 
 use super::order::Order;
 use super::{Endpoint, SUSPECT_MS, heartbeat_interval_ms, send_map};
+use crate::base::clock::steady_ms;
 use crate::node::buffers::{charge_buffers, charge_client};
 use crate::node::catalog::Catalog;
 use crate::node::catalog::libraries::note_libraries;
@@ -20,6 +21,7 @@ use crate::node::forward::router::Link;
 use crate::node::groups::receive_map;
 use crate::node::opening::Current;
 use crate::node::server::Server;
+use crate::state::clients::pause::Scope;
 use crate::state::forward::inbox::{Arrival, Delivery};
 use crate::state::forward::marks::{Mark, Origin};
 use crate::state::forward::mesh::{Mesh, SentMarks};
@@ -287,6 +289,9 @@ impl Outbound {
                 libraries: Added(libraries),
                 token: Added(token),
                 settled: Added(settled),
+                paused_ms: Added(paused_ms),
+                pauses_all: Added(pauses_all),
+                release: Added(release),
             } => {
                 let is_own_cluster = cluster == 0 || cluster == server.gate().tag();
                 // An unrelated cluster may have taken over the address, with the same cookie.
@@ -294,6 +299,12 @@ impl Outbound {
                     return Err(LinkError::Ended);
                 }
                 self.is_own_group = is_own_cluster && !self.link.is_own();
+                if self.is_own_group && role == Role::Leads {
+                    let scope = if pauses_all { Scope::All } else { Scope::Writes };
+                    let until_ms = steady_ms().saturating_add(paused_ms);
+                    server.node.pause.follow((paused_ms > 0).then_some((scope, until_ms)));
+                    server.release_clients(release, None);
+                }
                 if takes_marks && !self.link.is_own() {
                     self.sent_marks.get_or_insert_default();
                 }

@@ -261,6 +261,25 @@ fn clients_read_but_write_only_after_the_takeover() {
 }
 
 #[test]
+fn a_read_only_store_refuses_a_writing_transaction_or_script_as_a_whole() {
+    let rig = Rig::new();
+    let mut session = rig.server.connect(local_peer(8)).expect("accepted");
+    let mut call = |words: &[&str]| {
+        let (args, mut out) = (Vec::from_iter(words.iter().map(|it| it.as_bytes())), Vec::new());
+        wait_until!(rig.server.call(&mut session, &args, &mut out, true).next == Next::Read);
+        String::from_utf8_lossy(&out).into_owned()
+    };
+    for words in [&["MULTI"][..], &["PUBLISH", "orders", "paid"], &["SET", "order", "paid"]] {
+        call(words);
+    }
+    rig.follow("REPLICAOF", "");
+    let reply = call(&["EXEC"]);
+    assert!(reply.starts_with("-EXECABORT") && reply.contains("READONLY"), "{reply}");
+    let mut eval = |flags: &str| call(&["EVAL", &format!("#!lua {flags}\nreturn 1"), "0"]);
+    assert_eq!((eval(""), eval("flags=no-writes")), (READ_ONLY.into(), ":1\r\n".into()));
+}
+
+#[test]
 fn a_diskless_snapshot_may_be_followed_by_commands_at_once() {
     let rig = Rig::new();
     rig.follow("SET own 1, REPLICAOF", "");

@@ -39,6 +39,10 @@ struct State {
     held: Option<(Scope, u64)>,
     /// Keeps expired keys in the store for as long as `held` is set.
     expiry: Option<ExpiryHold>,
+    /// On a follower, the leader's pause and its end. It applies here when this node leads.
+    of_leader: Option<(Scope, u64)>,
+    /// This node has announced `held` as the leader, so the next leader decides when it ends.
+    is_announced: bool,
     /// The waiting clients, in arrival order.
     queue: BTreeMap<u64, Waiting>,
     tickets: u64,
@@ -46,7 +50,7 @@ struct State {
 
 impl State {
     fn end(&mut self) {
-        (self.held, self.expiry) = (None, None);
+        (self.held, self.expiry, self.is_announced) = (None, None, false);
     }
 
     fn end_if_over(&mut self, now_ms: u64) {
@@ -111,6 +115,37 @@ impl Pause {
     pub fn remaining(&self, now_ms: u64) -> Option<(Scope, u64)> {
         let (scope, until_ms) = self.state.lock().held?;
         (until_ms > now_ms).then(|| (scope, until_ms - now_ms))
+    }
+
+    /// The scope and end of the pause, which a leader tells its followers.
+    pub fn announce(&self, now_ms: u64) -> Option<(Scope, u64)> {
+        if !self.is_active() {
+            return None;
+        }
+        let mut state = self.state.lock();
+        let held = state.held.filter(|(_, until_ms)| *until_ms > now_ms);
+        state.is_announced = held.is_some();
+        held
+    }
+
+    /// Notes what the leader has announced.
+    pub fn follow(&self, of_leader: Option<(Scope, u64)>) {
+        let mut state = self.state.lock();
+        let has_ended =
+            std::mem::replace(&mut state.of_leader, of_leader).is_some() && of_leader.is_none();
+        if has_ended && state.is_announced {
+            state.end();
+            self.wake_next(&mut state);
+        }
+    }
+
+    /// Continues the previous leader's pause, before this node serves as the leader.
+    pub fn take_over(&self, engine: &Engine) {
+        let inherited = self.state.lock().of_leader.take();
+        if let Some((scope, until_ms)) = inherited {
+            self.begin(scope, until_ms);
+            self.hold_expiry(engine);
+        }
     }
 
     /// Ends the pause.

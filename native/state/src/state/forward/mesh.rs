@@ -67,6 +67,7 @@ pub struct Mesh {
     /// How many names the peers have of each kind. While it is 0, nothing is locked.
     names: [AtomicUsize; Interest::ALL.len()],
     links: AtomicU64,
+    leader_changes: AtomicU64,
     inbox: Inbox,
     /// Locked before `peers` and the inbox.
     marks: Mutex<Marks>,
@@ -344,6 +345,17 @@ impl Mesh {
             .read()
             .iter()
             .for_each(|peer| peer.outbox.send_ordered(Message::ScriptsFlushed {}));
+    }
+
+    /// Notes that this node has lost its leader, or has another one.
+    pub fn note_leader_change(&self) {
+        self.leader_changes.fetch_add(1, Ordering::Relaxed);
+        self.wake_inbound();
+    }
+
+    /// Counts the calls of [`Mesh::note_leader_change`].
+    pub fn leader_changes(&self) -> u64 {
+        self.leader_changes.load(Ordering::Relaxed)
     }
 
     /// Wakes the inbound links, so that peers learn of a changed role or catalog at once.

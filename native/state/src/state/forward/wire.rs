@@ -235,10 +235,12 @@ messages! {
     /// `next_number` is that of the next `Publish`, or 0 while earlier ones wait for a commit.
     /// `libraries` is the digest of a leader's function libraries, or 0.
     /// `token` names this link in receipts, or is 0 if the sender writes none. All replies whose
-    /// receipts precede `settled` in the log have been sent on this connection.
+    /// receipts precede `settled` in the log have been sent on this connection. A leader gives the
+    /// rest of its CLIENT PAUSE, and the ID of a recent release of its clients; both may be 0.
     32 Status {
         role: Role, leadership: u64, cluster: Added<u64>, takes_marks: Added,
-        next_number: Added<u64>, libraries: Added<u64>, token: Added<u64>, settled: Added<LogPosition>
+        next_number: Added<u64>, libraries: Added<u64>, token: Added<u64>, settled: Added<LogPosition>,
+        paused_ms: Added<u64>, pauses_all: Added, release: Added<u64>
     }
     /// `left` is how many bytes of the round's commands are unanswered after these replies.
     /// With `is_streaming`, the last of them is continued by the next `Reply`.
@@ -381,6 +383,9 @@ mod tests {
                 libraries: Added(0),
                 token: Added(4),
                 settled: Added(LogPosition { frame: 2, address: 8192 }),
+                paused_ms: Added(500),
+                pauses_all: Added(true),
+                release: Added(6),
             },
             Message::Heartbeat {
                 takes_parts: Added(true),

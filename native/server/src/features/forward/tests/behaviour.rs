@@ -227,6 +227,29 @@ fn subscribers_scripts_and_monitors_follow_the_leader() {
 }
 
 #[test]
+fn a_script_that_only_a_follower_has_reaches_the_next_leader() {
+    let (mut world, [mut client]) = start([1]);
+    world.pipe(2, 0).is_stalled = true;
+    let digest = client.run(&mut world, "SCRIPT LOAD return(7)");
+    world.change_leader(2, false);
+    assert_eq!(client.run(&mut world, &format!("EVALSHA {digest} 0")), "7");
+}
+
+#[test]
+fn the_leaders_pause_continues_on_the_next_leader_until_it_is_ended_there() {
+    for is_planned in [true, false] {
+        let (mut world, [mut old, mut writer, mut new]) = start([0, 1, 2]);
+        assert_eq!(old.run(&mut world, "CLIENT PAUSE 600000 WRITE"), "OK");
+        world.exchange();
+        world.change_leader(2, is_planned);
+        assert_eq!(writer.run(&mut world, "SET k 1"), "(waiting)");
+        assert_eq!(new.run(&mut world, "GET k; CLIENT UNPAUSE"), "nil; OK");
+        assert_eq!(writer.receive(&mut world, 1), "OK");
+        assert_eq!(Client::socket(&world, 0).run(&mut world, "INCR k"), "2");
+    }
+}
+
+#[test]
 fn an_invalidation_follows_the_value_that_it_invalidates() {
     let (mut world, [mut writer, mut reader]) = start([0, 1]);
     reader.run(&mut world, "HELLO 3");
