@@ -20,6 +20,8 @@ defmodule FerricStore.ErrorTest do
     leader_timeout: {true, 503},
     command_timeout: {false, 503},
     conflict: {false, 503},
+    turn_overrun: {false, 503},
+    slow_listing: {false, 503},
     stopped: {false, 503},
     disconnected: {false, 503},
     too_many_clients: {false, 429},

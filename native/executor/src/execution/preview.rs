@@ -8,8 +8,6 @@
 //! Reads are validated by watches on their keys or on their listing. The commit repeats the others,
 //! such as searches, and compares their replies too.
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use ferric_commands::stored::MAX_KEYS;
 use ferric_commands::table::{CommandEntry, Flag, Trait, keys_of};
 use ferric_engine::MAX_UNDONE_STEPS;
@@ -24,7 +22,7 @@ use crate::node::once::count;
 use crate::state::acl::CallOrigin;
 use crate::state::groups::violations::Violation;
 use crate::state::transactions::listings::Listing;
-use crate::state::transactions::previews::{Choices, Previewed, Previews};
+use crate::state::transactions::previews::{Choices, IndexVersion, Previewed, Previews};
 use crate::state::transactions::{Queued, QueuedArgs, Shards};
 
 /// A search indexes the transaction's writes again, and all shards are locked during the commit.
@@ -308,12 +306,11 @@ fn index_version(
     ctx: &mut Context<'_, '_>,
     entry: &CommandEntry,
     args: Args<'_>,
-) -> Result<Option<(u64, u64)>, Fault> {
+) -> Result<Option<IndexVersion>, Fault> {
     if !entry.is(Trait::QueriesIndex) {
         return Ok(None);
     }
-    let live = ctx.caller.server.search().find(ctx.access, ctx.db, args[1])?;
-    Ok(live.map(|live| (live.id, live.writes.load(Relaxed))))
+    (ctx.caller.server.node.seams.index_version)(ctx, args[1])
 }
 
 /// Runs a read whose reply the client does not get.

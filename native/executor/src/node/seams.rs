@@ -7,11 +7,12 @@ use ferric_engine::Access;
 use ferric_resp::Protocol;
 
 use crate::base::progress::Next;
-use crate::node::context::{Args, HandlerTable};
+use crate::node::context::{Args, Context, Fault, HandlerTable};
 use crate::node::forward::merge::{Errand, PartReply, Relay};
 use crate::node::server::Server;
 use crate::node::session::Session;
 use crate::state::search::RunIndexer;
+use crate::state::transactions::previews::IndexVersion;
 
 type MergeReplies = fn(&Server, (&CommandEntry, Args<'_>), &[PartReply], Protocol, &mut Vec<u8>);
 type BeginRelay = fn(&CommandEntry, Args<'_>) -> Option<(Box<dyn Relay>, Errand)>;
@@ -31,6 +32,8 @@ pub struct Seams {
     /// The relay and the first errand of such a command, if it takes several steps.
     pub begin_relay: BeginRelay,
     pub run_indexer: RunIndexer,
+    /// Changes with each write of the documents of the index with this name, if there is one.
+    pub index_version: fn(&mut Context<'_, '_>, &[u8]) -> Result<Option<IndexVersion>, Fault>,
 }
 
 /// A command that is about to run. Its name and arguments may be invalid.

@@ -207,7 +207,7 @@ mod tests {
                 4_096
             };
             crate::PosixIo
-                .remove_in_steps(&path, std::time::Instant::now(), &mut next_step)
+                .remove_in_steps(&path, ferric_runtime::time::now(), &mut next_step)
                 .unwrap();
             assert!(!path.exists());
             remainders

@@ -113,6 +113,7 @@ fn seams() -> Seams {
         merge: search::merge::merge,
         begin_relay: search::relay::begin,
         run_indexer: search::indexer::run,
+        index_version: search::index_version,
     }
 }
 

@@ -19,6 +19,7 @@ pub mod redis_files;
 pub mod refusal;
 pub mod replicaof;
 pub mod replicas;
+pub mod save_record;
 pub mod scripts;
 pub mod search;
 pub mod sidecars;

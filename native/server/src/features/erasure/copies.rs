@@ -8,17 +8,18 @@ use std::path::{Path, PathBuf};
 
 use ferric_engine::tools::is_store_file;
 
-use crate::features::export::{KEPT_SUFFIX, SAVE_RECORD, is_saved_after};
 use crate::node::server::Server;
 use crate::state::erasure::Erasure;
 use crate::state::groups::saved::MAP_FILE;
-use crate::state::sidecars;
+use crate::state::save_record::{self, KEPT_SUFFIX, is_saved_after};
+use crate::state::{acl, sidecars};
 
 /// Copies that a report lists at most.
 pub(super) const MAX_COPIES: usize = 100;
 
 /// The server's other files in its data directory, which have no keys or values.
-const SERVER_FILES: [&str; 5] = [sidecars::STOPPED, MAP_FILE, SAVE_RECORD, "MEMBER", "ORIGIN.node"];
+const SERVER_FILES: [&str; 5] =
+    [sidecars::STOPPED, MAP_FILE, save_record::RECORD, "MEMBER", "ORIGIN.node"];
 
 pub(super) fn find_copies(server: &Server, erasure: &Erasure) -> io::Result<Vec<String>> {
     let paths = foreign_paths(server)?.into_iter().filter(|it| is_kept(server, it, erasure));
@@ -28,7 +29,11 @@ pub(super) fn find_copies(server: &Server, erasure: &Erasure) -> io::Result<Vec<
 /// Whether a path that is not the store's may still have data from before the erasure.
 pub(super) fn is_kept(server: &Server, path: &Path, erasure: &Erasure) -> bool {
     let is_own_save = server.config().redis_files().written() == Some(path);
-    may_have_data(path) && !(is_own_save && is_saved_after(server, path, &erasure.name()))
+    let record = || {
+        let path = Path::new(&server.config().options().data_dir).join(save_record::RECORD);
+        acl::File::new(server.node.settings.io().clone(), path).read().unwrap_or_default()
+    };
+    may_have_data(path) && !(is_own_save && is_saved_after(&record(), path, &erasure.name()))
 }
 
 /// What is in the node's directories without being its own, and Redis's files wherever they are.

@@ -31,7 +31,6 @@ use walk::Source;
 pub use ferric_commands::families::dump::{Flavor, Target};
 pub use file::OutputFile;
 pub use save::save_if_due;
-pub(crate) use save_file::{KEPT_SUFFIX, SAVE_RECORD, is_saved_after};
 
 /// Database counts to try when opening a directory. A store does not record how many it needs, and
 /// each takes memory.

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -14,13 +14,8 @@ use super::OutputFile;
 use crate::node::server::Server;
 use crate::state::acl;
 use crate::state::export::summary::{Error, Summary};
+use crate::state::save_record::{KEPT_SUFFIX, RECORD, erasure_line, fingerprint};
 
-/// In the data directory: a line with the [`fingerprint`] of each of the last two saves. Any other
-/// file is kept, also an older one of FerricStore's that someone has put there to restore it. A
-/// further line names the erasure that the last save has followed in the log.
-pub(crate) const SAVE_RECORD: &str = "LAST_SAVE";
-/// A kept file has this and a number after its name.
-pub(crate) const KEPT_SUFFIX: &str = ".kept-";
 /// Bounds the kept files if another server keeps writing to the same place.
 const MAX_KEPT_FILES: u32 = 9;
 /// Space that a save leaves for the log's next segment, beyond the engine's reserve.
@@ -41,8 +36,7 @@ pub(crate) struct SaveFile {
 impl SaveFile {
     pub(super) fn new(server: &Server, path: &Path) -> SaveFile {
         let data_dir = PathBuf::from(&server.config().options().data_dir);
-        let record =
-            acl::File::new(Arc::clone(server.node.settings.io()), data_dir.join(SAVE_RECORD));
+        let record = acl::File::new(Arc::clone(server.node.settings.io()), data_dir.join(RECORD));
         let lock = Arc::clone(&server.node.saving.lock);
         let pacer = server.engine().pacer().urgent();
         let erasure = server.node.erasures.latest.lock().clone();
@@ -127,26 +121,6 @@ impl SaveFile {
         self.record.write(own.as_bytes())?;
         output.commit()
     }
-}
-
-fn erasure_line(fingerprint: &str, erasure: &str) -> String {
-    format!("{fingerprint} after erasure {erasure}")
-}
-
-/// Whether this server has begun to save the file after the erasure with this name.
-pub(crate) fn is_saved_after(server: &Server, path: &Path, erasure: &str) -> bool {
-    let record = SaveFile::new(server, path).record.read().unwrap_or_default();
-    File::open(path).and_then(|file| fingerprint(&file)).is_ok_and(|found| {
-        String::from_utf8_lossy(&record).lines().any(|it| it == erasure_line(&found, erasure))
-    })
-}
-
-/// The length of an RDB file, and the checksum at its end.
-fn fingerprint(file: &File) -> io::Result<String> {
-    let length = file.metadata()?.len();
-    let mut checksum = [0; 8];
-    file.read_exact_at(&mut checksum, length.saturating_sub(8))?;
-    Ok(format!("{length} {:016x}", u64::from_le_bytes(checksum)))
 }
 
 fn keep(path: &Path) -> io::Result<()> {

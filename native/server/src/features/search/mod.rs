@@ -8,3 +8,17 @@ pub(crate) mod merge;
 pub(crate) mod relay;
 mod room;
 pub(crate) mod writes;
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::node::context::{Context, Fault};
+use crate::state::transactions::previews::IndexVersion;
+
+/// See [`Seams::index_version`](crate::node::seams::Seams::index_version).
+pub(crate) fn index_version(
+    ctx: &mut Context<'_, '_>,
+    name: &[u8],
+) -> Result<Option<IndexVersion>, Fault> {
+    let live = ctx.caller.server.search().find(ctx.access, ctx.db, name)?;
+    Ok(live.map(|live| (live.id, live.writes.load(Relaxed))))
+}

@@ -12,6 +12,9 @@ use crate::base::seeds::Seeds;
 /// The memory of a command beside its arguments.
 const COMMAND_BYTES: usize = size_of::<Previewed>() + 64;
 
+/// The ID of an index, and the number of writes that it has had.
+pub type IndexVersion = (u64, u64);
+
 /// What makes a command choose as it did before.
 #[derive(Clone, Copy)]
 pub struct Choices {
@@ -28,8 +31,8 @@ pub struct Previewed {
     digest: u128,
     /// The reads between this write and the next, if watches cannot tell whether they still hold.
     pub reads: Vec<Previewed>,
-    /// For a search, the ID of its index and the number of writes that this has had.
-    pub index_version: Option<(u64, u64)>,
+    /// Set for a search.
+    pub index_version: Option<IndexVersion>,
 }
 
 impl Previewed {
