@@ -64,7 +64,7 @@ def run(cleanup: ExitStack, options: argparse.Namespace, program: str, directory
 
     began = time.time()
     tool(options.server, "switchover", node.port, redis.port)
-    move_clients(address, new, redis.port)
+    move_clients(address, node.client(), redis.port)
     periods["cutting back"] = (began, time.time())
     node.stop()
     await_jobs(redis, options.jobs)

@@ -9,6 +9,7 @@ import threading
 from pathlib import Path
 
 import pytest
+from archive.servers import wait_for_archive
 from support import TIMEOUT_S, Refused, form_cluster, wait_until
 
 pytestmark = pytest.mark.erasure
@@ -291,3 +292,35 @@ def test_a_standby_erases_expired_data_after_its_source(server):
     catch_up("second")
     assert states(reader("FERRICSTORE.ERASE", "NOW"))["this server"] == "erased"
     assert markers_in(source.directory, standby.directory) == {}
+
+
+def test_a_long_delete_delay_is_no_failure_of_bgrewriteaof(server, tmp_path):
+    settings = {"cloud_tier_local_limit": "16mb", "cloud_tier_delete_delay": 86_400}
+    client = server(cloud_tier=tmp_path / "bucket", **settings).launch().connect()
+    noise = random.Random(1)
+    for number in range(800):
+        client("SET", number, noise.randbytes(60_000))
+    wait_until("the tier has objects", lambda: client.info()["cloud_tier_remote_bytes"] != "0")
+    client("DEL", *range(400))
+    client("BGREWRITEAOF")
+    wait_until("it has ended", lambda: client.info()["aof_rewrite_in_progress"] == "0")
+    assert client.info()["aof_last_bgrewrite_status"] == "ok"
+    assert states(client("FERRICSTORE.ERASE", "STATUS"))["this server"] == "blocked"
+
+
+def test_only_an_archiver_that_deletes_gives_a_date(server, tmp_path):
+    archive = tmp_path / "archive"
+    client = server(archive=archive).launch().connect()
+
+    def expiry():
+        rows = client("FERRICSTORE.ERASE", "STATUS")
+        return next(row[-1] for row in rows if str(archive) in str(row) and "tier" not in str(row))
+
+    client("SET", "key", 1)
+    wait_for_archive(client)
+    client("FERRICSTORE.ERASE", "NOW")
+    wait_until("it has a date", lambda: expiry().startswith("until about 2"))
+    archive.rename(tmp_path / "unmounted")
+    archive.touch()
+    client("SET", "key", 2)
+    wait_until("it has no date", lambda: expiry().startswith("until archiving works"))

@@ -168,16 +168,18 @@ def test_a_repeated_cut_back_succeeds_only_if_redis_had_the_last_write(
 ) -> None:
     store = server(serve_replicas="on").launch()
     replica = redis().launch()
-    client = store.connect()
+    store.connect()
     attach(replica, store.port)
     switchover = ("switchover", store.port, replica.port)
     name = f"redis:{HOST}:{replica.port}"
-    client("FERRICSTORE.FOLLOW", "SWITCH", "FENCE", name, HOST, replica.port)
+    store.client()("FERRICSTORE.FOLLOW", "SWITCH", "FENCE", name, HOST, replica.port)
     replica.client()("REPLICAOF", "NO", "ONE")
+    # With equal data, the positions would not matter.
+    replica.client()("INCR", "n")
     info = replica.client().info("replication")
     history, end = info["master_replid2"], int(info["second_repl_offset"])
     for progress, expected in [("0", 2), (f"{history}.{end}", 2), (f"{history}.{end - 1}", 0)]:
-        client("FERRICSTORE.FOLLOW", "SWITCH", "SEAL", name, progress)
+        store.client()("FERRICSTORE.FOLLOW", "SWITCH", "SEAL", name, progress)
         assert tool(store, *switchover)[0] == expected
 
     # It restarts with a configuration that was not rewritten.
@@ -186,6 +188,91 @@ def test_a_repeated_cut_back_succeeds_only_if_redis_had_the_last_write(
     assert status == 2 and "a replica again" in text and "REPLICAOF NO ONE" in text
     replica.client()("REPLICAOF", "NO", "ONE")
     assert tool(store, *switchover)[0] == 0
+
+
+def test_an_interrupted_cut_back_is_finished_after_redis_has_restarted(
+    server: Servers, redis: Callable[..., Process]
+) -> None:
+    store = server(serve_replicas="on").launch()
+    replica = redis().launch()
+    store.connect()("INCR", "n")
+    attach(replica, store.port)
+    name = f"redis:{HOST}:{replica.port}"
+    store.client()("FERRICSTORE.FOLLOW", "SWITCH", "FENCE", name, HOST, replica.port)
+    replica.client().pipeline([("REPLICAOF", "NO", "ONE"), ("SAVE",)])
+    replica.kill()
+    replica.launch().connect()
+    status, text = tool(store, "switchover", store.port, replica.port)
+    assert status == 0 and "accepts writes already" in text
+    expect_read_only(store)
+
+
+def test_a_cut_back_is_refused_if_redis_lacks_keys(
+    server: Servers, redis: Callable[..., Process]
+) -> None:
+    store = server(serve_replicas="on").launch()
+    replica = redis("--replica-read-only", "no").launch()
+    store.connect()("MSET", "kept", 1, "lost", 2)
+    attach(replica, store.port)
+    replica.client()("DEL", "lost")
+    status, text = tool(store, "switchover", store.port, replica.port)
+    assert status == 2 and "has 1 keys without a TTL in db0 instead of 2" in text
+    assert replica.client().info()["role"] == "slave"
+    assert store.client()("INCR", "kept") == 2
+
+    # A command that fails there is skipped, and the numbers of keys agree.
+    replica.client()("LPUSH", "lost", 1)
+    store.client()("APPEND", "lost", 3)
+    store.client().pipeline([("HSET", "hash", "a", 1), ("WAIT", 1, 0)])
+    replica.client()("SET", "hash", 1)
+    store.client()("HSET", "hash", "b", 2)
+    wait_until("it fails", lambda: replica.client().info()["unexpected_error_replies"] != "0")
+    status, text = tool(store, "switchover", store.port, replica.port, "--dry-run")
+    assert status == 2 and "has skipped commands" in text
+
+
+def test_a_cut_back_is_refused_if_redis_cannot_save(
+    server: Servers, redis: Callable[..., Process]
+) -> None:
+    store = server(serve_replicas="on").launch()
+    replica = redis("--save", "3600 1").launch()
+    store.connect()
+    attach(replica, store.port)
+    shutil.rmtree(replica.directory)
+    replica.client()("BGSAVE")
+    wait_until("it fails", lambda: replica.client().info()["rdb_last_bgsave_status"] == "err")
+    status, text = tool(store, "switchover", store.port, replica.port)
+    assert status == 2 and "cannot save" in text
+    store.client()("INCR", "n")
+
+
+def test_a_successor_that_needs_more_followers_is_refused_before_the_fence(
+    server: Servers,
+) -> None:
+    old, new = (server(serve_replicas="on").launch() for _ in range(2))
+    old.connect()
+    attach(new, old.port)
+    new.client()("CONFIG", "SET", "min-replicas-to-write", 2)
+    status, text = tool(old, "switchover", old.port, new.port)
+    assert status == 2 and "would refuse writes" in text and "min-replicas-to-write" in text
+    assert old.client()("INCR", "n") == 1
+
+
+def test_a_switchover_closes_the_clients_on_all_nodes_of_the_old_source(
+    server: Servers, cluster: Callable[..., list[Server]]
+) -> None:
+    nodes = [it.launch() for it in cluster(serve_replicas="on", election_ms=3000)]
+    new = server(serve_replicas="on").launch()
+    publishers = [it.connect() for it in nodes]
+    subscribers = [it.connect() for it in nodes]
+    for publisher, subscriber in zip(publishers, subscribers, strict=True):
+        subscriber("SUBSCRIBE", "news")
+        publisher("PUBLISH", "other", 1)
+    attach(new, nodes[0].port)
+    assert tool(new, "switchover", nodes[0].port, new.port)[0] == 0
+    for client in publishers + subscribers:
+        with pytest.raises(ConnectionError):
+            client.read()
 
 
 def test_an_incomplete_copy_is_incomplete_to_every_tool(server: Servers, tmp_path: Path) -> None:
