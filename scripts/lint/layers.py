@@ -2,8 +2,6 @@
 
 Rust lets a higher layer add methods to a type of a lower one, and calling them needs no import.
 Such calls are found by name: a method that only higher layers define must not be called.
-
-The server has further rules, which keep features out of its core; see `core_violations`.
 """
 
 import re
@@ -11,14 +9,17 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-# The folders in each crate's src, from the bottom up.
+# The folders in each crate's src, from the bottom up. OTHERS stands for all that are not named.
+OTHERS = "*"
 LAYERS = {
     "native/engine": "base format log keyspace store maintenance engine features open tools",
-    "native/server": "base state node execution features commands startup",
+    "native/state": f"base {OTHERS}",
+    "native/executor": "node execution",
+    "native/server": "services features commands startup",
 }
-# The crates that hold the lower layers of another one.
-LOWER_CRATES = {"native/server": ["native/state", "native/executor"]}
 FEATURES = "features"
+# One of these features may use those before it. The engine's features use no other.
+FEATURE_ORDER = {"native/server": "search archive feed replication groups erasure"}
 
 LITERALS_AND_COMMENTS = re.compile(
     r"""//.*|\bb?r(\#*)"(?s:.*?)"\1|"(?:[^"\\]|\\(?s:.))*"|'(?:[^'\\\n]|\\.)'"""
@@ -28,20 +29,12 @@ TEST_MODULE = re.compile(r"^#\[cfg\(test\)\]\n(pub\S* )?mod \w+ \{.*?^\}", re.MU
 IMPL = re.compile(r"^impl(?:<.*?>)? (\w+)(?:<.*?>)? \{\n((?s:.*?))^\}", re.MULTILINE)
 METHOD = re.compile(r"\bpub\S* fn (\w+)(?:<.*?>)?\(\s*[^,:)]*self\b")
 
-# The executor, scripts and forwarding.
-CORE = ("execution/", "node/forward/")
-FEATURE_NAME = re.compile(
-    r"(?<![a-z])(?<!binary_)(?:search|indexer|archiv(?:e|ing)|replicaof|migration|export(?:ing)?)(?![a-z])"
-    r"|Search|Archiv|Migration|Export|\bfeed::|::feed\b|\.feed\(\)"
-)
 # The files that route and admit commands.
 ROUTING = re.compile(
     r"node/(forward|groups)/|node/server/permit"
     r"|execution/(nested|redirect|executor/(admit|batch|divide|full_disk|groups|reads|route))"
 )
 NAME_TEST = re.compile(r"(?:command\.(?:name|group)|full_name)\s*(?:[=!]=|\.\w+_with\(|\.as_str|,)")
-ANY_METHOD = re.compile(r"^    (?:pub\S* )?fn ", re.MULTILINE)
-MAX_SERVER_METHODS = 126
 
 Module = tuple[str, ...]
 
@@ -70,12 +63,17 @@ def resolve(path: list[str], module: Module, exports: dict[str, Module]) -> Modu
     return exports.get(target[0], target) if target else ()
 
 
-def may_use(layers: list[str], user: Module, used: Module) -> bool:
-    if not used or used[0] not in layers:
+def rank(layers: list[str], name: str) -> int | None:
+    return next((layers.index(it) for it in (name, OTHERS) if it in layers), None)
+
+
+def may_use(layers: list[str], order: list[str], user: Module, used: Module) -> bool:
+    if not used or (used_rank := rank(layers, used[0])) is None:
         return True
-    if user[0] == used[0] == FEATURES:
-        return len(user) == 1 or user[1:2] == used[1:2]
-    return layers.index(used[0]) <= layers.index(user[0])
+    if user[0] == used[0] == FEATURES and len(user) > 1:
+        earlier = order[: order.index(user[1])] if user[1] in order else []
+        return len(used) > 1 and used[1] in (user[1], *earlier)
+    return used_rank <= (rank(layers, user[0]) or 0)
 
 
 def added_methods(code: dict[Module, str]) -> dict[str, list[Module]]:
@@ -96,7 +94,7 @@ def added_methods(code: dict[Module, str]) -> dict[str, list[Module]]:
     return {name: definitions[name] for name in added}
 
 
-def violations(layers: list[str], files: dict[str, str]) -> Iterator[str]:
+def violations(layers: list[str], order: list[str], files: dict[str, str]) -> Iterator[str]:
     """Checks the sources of one crate, which are given by their paths under src."""
     root_paths = paths_in(code_of(files["lib.rs"]).replace("crate::", ""))
     exports = {path[-1]: tuple(path) for path in root_paths if path[0] in layers}
@@ -108,46 +106,26 @@ def violations(layers: list[str], files: dict[str, str]) -> Iterator[str]:
     code = {module: code_of(files[name]) for name, module in modules.items()}
     methods = added_methods(code)
     for name, module in modules.items():
-        if module[0] not in layers:
+        if rank(layers, module[0]) is None:
             yield f"{name} is in no layer"
             continue
         for used in sorted({resolve(path, module, exports) for path in paths_in(code[module])}):
-            if not may_use(layers, module, used):
+            if not may_use(layers, order, module, used):
                 yield f"{name} uses {'::'.join(used)}"
         for method in sorted(methods.keys() & re.findall(r"\.(\w+)\(", code[module])):
-            if not any(may_use(layers, module, home) for home in methods[method]):
+            if not any(may_use(layers, order, module, home) for home in methods[method]):
                 yield f"{name} calls {method}() of {'::'.join(methods[method][0])}"
-
-
-def core_violations(files: dict[str, str]) -> Iterator[str]:
-    """Checks that the server's core names no feature, and that features stay off `Server`."""
-    count = 0
-    for name in sorted(name for name in files if not TEST_FILE.search(name)):
-        code = code_of(files[name])
-        if name.startswith(CORE):
-            for word in sorted(set(FEATURE_NAME.findall(code))):
-                yield f"{name} names a feature: {word}"
-        if ROUTING.match(name) and NAME_TEST.search(code):
+        if ROUTING.match(name) and NAME_TEST.search(code[module]):
             yield f"{name} tests a command's name instead of the command table"
-        bodies = [body for owner, body in IMPL.findall(code) if owner == "Server"]
-        if bodies and name.startswith(f"{FEATURES}/"):
-            yield f"{name} adds methods to Server"
-        count += sum(len(ANY_METHOD.findall(body)) for body in bodies)
-    if count > MAX_SERVER_METHODS:
-        yield f"node/server: Server has {count} methods, more than {MAX_SERVER_METHODS}"
 
 
 def main() -> int:
     problems = []
     for crate, layers in LAYERS.items():
-        # The crate itself comes last, so that its lib.rs counts.
-        roots = [Path(it, "src") for it in (*LOWER_CRATES.get(crate, ()), crate)]
-        files = {str(it.relative_to(src)): it.read_text() for src in roots for it in src.rglob("*.rs")}
-        found = list(violations(layers.split(), files))
-        if crate == "native/server":
-            found += core_violations(files)
-        homes = {folder.name: src for src in roots for folder in src.iterdir()}
-        problems += [f"{homes[re.split('[/ ]', problem)[0]]}/{problem}" for problem in found]
+        src = Path(crate, "src")
+        files = {str(it.relative_to(src)): it.read_text() for it in src.rglob("*.rs")}
+        order = FEATURE_ORDER.get(crate, "").split()
+        problems += [f"{src}/{problem}" for problem in violations(layers.split(), order, files)]
     for problem in problems:
         print(problem, file=sys.stderr)
     if problems:

@@ -2,7 +2,7 @@
 
 import unittest
 
-from layers import MAX_SERVER_METHODS, core_violations, violations
+from layers import violations
 
 CRATE = {
     "lib.rs": "pub use features::{feed::Reader, tier};",
@@ -11,8 +11,8 @@ CRATE = {
 }
 
 
-def found(name, text):
-    return list(violations(["store", "features"], CRATE | {name: text}))
+def found(name, text, layers="store features", order=""):
+    return list(violations(layers.split(), order.split(), CRATE | {name: text}))
 
 
 class Layers(unittest.TestCase):
@@ -44,23 +44,15 @@ class Layers(unittest.TestCase):
         text += "#[cfg(test)]\nmod tests {\n    use crate::Reader;\n}\n"
         self.assertEqual(found("store/read.rs", text), [])
 
+    def test_a_feature_may_use_only_those_before_it(self):
+        text = "use super::feed::Reader;"
+        self.assertEqual(found("features/tier.rs", text, order="feed tier"), [])
+        self.assertEqual(len(found("features/tier.rs", text, order="tier feed")), 1)
 
-def server_with(methods):
-    return "impl Server {\n" + "    pub(crate) fn method(&self) {}\n" * methods + "}\n"
-
-
-class Core(unittest.TestCase):
-    def test_a_feature_in_the_executor_scripts_or_forwarding_is_found(self):
-        for name, text in [
-            ("execution/executor/batch.rs", "server.search().limits_writes()"),
-            ("execution/executor/resume.rs", "use crate::state::feed;"),
-            ("execution/scripts/host.rs", "server.node.migration.view"),
-            ("execution/executor/input.rs", "session.exporting.stream"),
-            ("node/forward/scatter.rs", "Spread::Shared(Merge::Search)"),
-            ("node/forward/mod.rs", "mod merge_search;"),
-        ]:
-            (problem,) = core_violations({name: text})
-            self.assertIn(f"{name} names a feature", problem)
+    def test_folders_without_a_name_form_one_layer(self):
+        self.assertEqual(found("acl.rs", "use crate::clients::Client;", "store *"), [])
+        problems = found("store/read.rs", "use crate::acl::Acl;", "store *")
+        self.assertEqual(problems, ["store/read.rs uses acl::Acl"])
 
     def test_routing_by_a_name_is_found(self):
         for text in [
@@ -69,23 +61,8 @@ class Core(unittest.TestCase):
             'matches!(entry.command.name, "subscribe")',
             "match entry.full_name.as_str() {}",
         ]:
-            (problem,) = core_violations({"node/forward/mod.rs": text})
+            (problem,) = found("node/forward/mod.rs", text, "node store features")
             self.assertIn("tests a command's name", problem)
-
-    def test_a_feature_may_not_add_methods_to_the_server(self):
-        problems = list(core_violations({"features/feed.rs": server_with(1)}))
-        self.assertEqual(problems, ["features/feed.rs adds methods to Server"])
-
-    def test_methods_of_the_server_are_counted_over_all_files(self):
-        files = {"node/gate.rs": server_with(MAX_SERVER_METHODS)}
-        self.assertEqual(list(core_violations(files)), [])
-        (problem,) = core_violations(files | {"startup/mod.rs": server_with(1)})
-        self.assertIn(f"{MAX_SERVER_METHODS + 1} methods", problem)
-
-    def test_similar_words_and_other_layers_are_allowed(self):
-        text = "decoder.feed(bytes); keys.binary_search(key); let is_searching = true; // search"
-        files = {"execution/cold.rs": text, "commands/info.rs": "server.search()"}
-        self.assertEqual(list(core_violations(files)), [])
 
 
 if __name__ == "__main__":

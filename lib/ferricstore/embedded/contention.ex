@@ -1,7 +1,7 @@
 defmodule FerricStore.Embedded.Contention do
   @moduledoc """
   What a transaction does after its conflicts: how long it pauses, which turn it claims
-  (native/state/src/state/transactions/turns.rs), and when it gives up.
+  (native/state/src/transactions/turns.rs), and when it gives up.
   """
 
   alias FerricStore.Embedded.{Attempt, Deadline, Session}

@@ -6,7 +6,7 @@ defmodule FerricStore.Store.Operation do
   alias FerricStore.Store.Audit
 
   @embedded ~s(user="default" client=0 addr=embedded:0)
-  # As in native/state/src/state/audit/arguments.rs.
+  # As in native/state/src/audit/arguments.rs.
   @max_word_bytes 1024
 
   @doc "Attributes the calling process's operations to this actor instead of the application."

@@ -5,4 +5,4 @@
 pub mod execution;
 pub mod node;
 
-use ferric_state::{base, state};
+use ferric_state::{self as state, base};

@@ -18,7 +18,7 @@ mod load;
 mod network;
 mod platform;
 mod relay;
-mod standby;
+mod spare;
 mod stream;
 mod throttle;
 mod timers;

@@ -10,12 +10,12 @@ use ferric_runtime::sync::Mutex;
 use ferric_runtime::watchdog;
 use ferric_server::Server;
 use ferric_server::opening::Current;
-use ferric_server::replicaof::stop_after_followers;
+use ferric_server::replication::stop_after_followers;
 
 use crate::event_loop::EventLoop;
 use crate::inbox::{Inbox, LoopEvent};
 use crate::listener::Listener;
-use crate::standby::Standby;
+use crate::spare::Spare;
 use crate::tls::TlsOptions;
 use crate::tls::handshakes::{Handshakes, TlsPort};
 use crate::workers::Workers;
@@ -79,10 +79,10 @@ impl Network {
             (0..options.threads.max(1)).map(|index| EventLoop::new(around(), index, options));
         let loops = loops.collect::<io::Result<Vec<EventLoop>>>()?;
         let inboxes: Arc<[_]> = loops.iter().map(|one| Arc::clone(one.inbox())).collect();
-        let standby = Standby::new(loops.len());
-        let shared = Arc::new(Shared { host, inboxes, standby });
+        let spare = Spare::new(loops.len());
+        let shared = Arc::new(Shared { host, inboxes, spare });
         let running = |event_loop| Some(Box::new(Running { event_loop, shared: shared.clone() }));
-        // The last thread begins as the standby.
+        // The last thread begins as the spare.
         let starts: Vec<_> = loops.into_iter().map(running).chain([None]).collect();
         // If one cannot be started, dropping the network ends the others.
         let mut network = Network {
@@ -159,7 +159,7 @@ impl Network {
 struct Shared {
     host: Arc<dyn Host>,
     inboxes: Arc<[Arc<Inbox>]>,
-    standby: Standby<Box<Running>>,
+    spare: Spare<Box<Running>>,
 }
 
 impl Shared {
@@ -168,7 +168,7 @@ impl Shared {
     fn serve(&self, mut own: Option<Box<Running>>) {
         watchdog::watch_thread();
         let take_over = || {
-            let mut running = self.standby.wait()?;
+            let mut running = self.spare.wait()?;
             running.event_loop.take_over();
             Some(running)
         };
@@ -178,7 +178,7 @@ impl Shared {
             }
             let server = Arc::clone(running.event_loop.server());
             let began = running.event_loop.load().begin_sync();
-            own = self.standby.park_during(running, move || server.engine().sync());
+            own = self.spare.park_during(running, move || server.engine().sync());
             if let Some(running) = &mut own {
                 running.event_loop.load().end_sync(began);
             } else {
@@ -198,7 +198,7 @@ struct Running {
 impl Drop for Running {
     fn drop(&mut self) {
         self.event_loop.inbox().end();
-        self.shared.standby.note_end();
+        self.shared.spare.note_end();
         if std::thread::panicking() {
             self.shared.host.failed();
         }

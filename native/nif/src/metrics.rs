@@ -4,7 +4,7 @@ use ferric_engine::Durability;
 use ferric_server::archive::archive_status;
 use ferric_server::memory_use::MemoryUse;
 use ferric_server::metrics::{METRICS, Reader, Sources};
-use ferric_server::replicaof::{Field, migration_status};
+use ferric_server::replication::{Field, source_status};
 use ferric_server::statistics::CommandStats;
 use ferric_server::statistics::requests::RequestSummary;
 use rustler::{Atom, Encoder, Env, NifMap, NifResult, ResourceArc, Term};
@@ -121,7 +121,7 @@ fn stats<'a>(env: Env<'a>, store: ResourceArc<Store>) -> NifResult<Term<'a>> {
     let stats = if engine.has_blocked_shard() { engine.last_stats() } else { engine.stats() };
     server.note_used_memory(&stats);
     let (failure, paused) = (engine.failure(), engine.paused());
-    let migration = migration_status(&server).into_iter().flat_map(|status| status.fields());
+    let migration = source_status(&server).into_iter().flat_map(|status| status.fields());
     let quorum = engine.durability() == Durability::Quorum;
     let map = Metrics {
         version: server.version().to_owned(),

@@ -15,7 +15,7 @@ use ferric_net::{Links, Workers};
 use ferric_server::clock::steady_ms;
 use ferric_server::disconnect::disconnect_revoked;
 use ferric_server::machine::budget;
-use ferric_server::replicaof::{Hooks, run_migrations};
+use ferric_server::replication::{Hooks, follow_sources};
 use ferric_server::tokens::Reviewer;
 use ferric_server::{Server, ServerOptions, run_erasures};
 use nix::sys::stat::{self, Mode};
@@ -183,7 +183,7 @@ fn open_store(options: OpenOptions, opening: &Opening) -> Result<Store, Refusal>
     let cluster = cluster.transpose()?;
     let woken = Box::new(move || waiting::deliver(messenger));
     let hooks = Hooks { secure: ferric_net::client_tls::secure_source, woken };
-    run_migrations(&server, hooks).map_err(|error| (atoms::io(), error.to_string()))?;
+    follow_sources(&server, hooks).map_err(|error| (atoms::io(), error.to_string()))?;
     let woken = move || waiting::deliver(messenger);
     run_erasures(&server, woken).map_err(|error| (atoms::io(), error.to_string()))?;
     if shares_memory {

@@ -2,12 +2,13 @@
 //! tests alike. The data commands are in `ferric_commands`; the commands about the server, its
 //! clients and its users are here.
 //!
-//! The layers are, from the bottom: `base`, `state`, `node`, `execution`, `features`, `commands`
-//! and `startup`. Each imports only those below it. The first two are in `ferric_state`, and the
-//! next two in `ferric_executor`. The public paths do not follow the layers.
+//! The layers are, from the bottom: the crate `ferric_state`; `node` and `execution` in
+//! `ferric_executor`; and `services`, `features`, `commands` and `startup`. Each imports only those
+//! below it. The public paths do not follow the layers.
 
 mod commands;
 mod features;
+mod services;
 mod startup;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -15,8 +16,9 @@ pub mod testing;
 mod tests;
 
 use ferric_executor::{execution, node};
-use ferric_state::{base, state};
+use ferric_state::{self as state, base};
 
+pub use crate::services::{tokens, versions};
 pub use base::codec::value_codec;
 pub use base::control::Control;
 pub use base::options::ServerOptions;
@@ -24,13 +26,13 @@ pub use base::progress::{Exclusive, Next, PinnedReply, Progress};
 pub use base::redaction::has_secrets;
 pub use base::{clock, control, errors, job, listeners, machine, options, platform};
 pub use execution::memory::TOO_LARGE_TEXT;
+pub use features::archive;
 pub use features::erasure::run_erasures;
-pub use features::{archive, tokens, versions};
 pub use node::buffers::{charge_bodies, charge_collected};
 pub use node::server::Server;
 pub use node::session::Session;
 pub use node::{
-    catalog, context, disconnect, discovery, gate, memory_use, metrics, opening, server, session,
+    catalog, context, disconnect, discovery, gate, memory_use, opening, server, session,
 };
 pub use startup::dry_run::DryRun;
 pub use startup::{begin_leading, open};
@@ -44,6 +46,12 @@ pub mod config {
     pub use crate::state::config::*;
 }
 
+/// The table of metrics.
+pub mod metrics {
+    pub use crate::features::METRICS;
+    pub use crate::services::metrics::{Metric, Reader, Sources};
+}
+
 /// The results of [`Server::execute`] and [`Server::call`].
 pub mod executor {
     pub use crate::base::progress::*;
@@ -51,8 +59,8 @@ pub mod executor {
 
 /// Exports of a store as an RDB file.
 pub mod export {
-    pub use crate::features::export::*;
-    pub use crate::state::export::summary::{Error, Summary};
+    pub use crate::features::replication::export::summary::{Error, Summary};
+    pub use crate::features::replication::export::*;
     pub use crate::state::redis_files::RedisFiles;
 }
 
@@ -79,16 +87,17 @@ pub mod groups {
 
 /// The links over which cluster nodes forward commands to their leader.
 pub mod forward {
-    pub use crate::features::forward::inbound::{Greeting, Inbound, Spawn, Trunk};
-    pub use crate::features::forward::outbound::{Outbound, WantedLane};
-    pub use crate::features::forward::{Endpoint, HEARTBEAT_MS};
     pub use crate::node::forward::lanes::MAX_LANES;
     pub use crate::node::forward::{Busy, Drain};
+    pub use crate::services::forward::inbound::{Greeting, Inbound, Spawn, Trunk};
+    pub use crate::services::forward::outbound::{Outbound, WantedLane};
+    pub use crate::services::forward::{Endpoint, HEARTBEAT_MS};
     pub use crate::state::forward::{LinkError, Wake};
 }
 
-/// Live migration from a Redis or Valkey server.
-pub mod replicaof {
-    pub use crate::features::replicaof::*;
-    pub use crate::features::replicas::stopping::stop_after_followers;
+/// Following a source, and serving replicas.
+pub mod replication {
+    pub use crate::features::replication::replicas::stopping::stop_after_followers;
+    pub use crate::features::replication::source::*;
+    pub use crate::features::replication::standby::is_incomplete_store;
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use ferric_engine::io::sim::SimIo;
 
-use crate::state::acl::{Acl, File};
-use crate::state::clients::{Peer, Transport};
+use crate::acl::{Acl, File};
+use crate::clients::{Peer, Transport};
 
 /// A client on this machine.
 pub fn local_peer(port: u16) -> Peer {

@@ -12,7 +12,7 @@ use crate::Result;
 use crate::objects::{ChunkHeader, End, Folder};
 
 /// How long a leader waits for another node to archive its writes. It exceeds the time in which
-/// standby nodes take over.
+/// passive nodes take over.
 const TIMEOUT_MS: u64 = 30_000;
 
 pub(super) struct TimelineSearch {

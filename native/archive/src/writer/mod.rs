@@ -10,12 +10,12 @@ mod lineage;
 mod membership;
 mod memory;
 mod ownership;
+mod passive;
 mod pending;
 mod requests;
 mod retention;
 mod shared;
 mod snapshotter;
-mod standby;
 mod uploader;
 mod verifier;
 
@@ -249,7 +249,7 @@ impl Archiver {
 
     fn request_of_writer(&self, done: Option<Done>, add: impl FnOnce(&mut State, Option<Done>)) {
         let state = self.shared.state.lock();
-        let is_searching = state.timeline.is_none() && state.phase == Phase::Standby;
+        let is_searching = state.timeline.is_none() && state.phase == Phase::Passive;
         drop(state);
         match done {
             _ if !is_searching => self.request(done, add),

@@ -330,7 +330,7 @@ impl Coordinator {
         if self.is_node() {
             self.search = Some(TimelineSearch::new(history, self.shared.steady_ms()));
             self.shared.assign(None);
-            self.shared.update(|state| state.phase = Phase::Standby);
+            self.shared.update(|state| state.phase = Phase::Passive);
             return Ok(());
         }
         self.shared.assign(None);

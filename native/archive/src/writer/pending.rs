@@ -8,8 +8,8 @@ use std::sync::Arc;
 use ferric_engine::history::{LogError, LogPosition, frames};
 
 use super::memory::{Memory, chunk_bytes};
+use super::passive::WriterProgress;
 use super::shared::{Claim, Phase, Shared};
-use super::standby::WriterProgress;
 use super::uploader::Session;
 use super::{PIN, lineage};
 use crate::Result;
@@ -98,7 +98,7 @@ impl Session {
             Err(error) if self.may_skip => return self.gap(shared, claim, Some(error.to_string())),
             Err(_) => {
                 (self.claim, self.watch) = (None, WriterProgress::default());
-                shared.update(|state| (state.phase, state.claim) = (Phase::Standby, None));
+                shared.update(|state| (state.phase, state.claim) = (Phase::Passive, None));
                 return Ok(None);
             }
         };

@@ -24,7 +24,7 @@ pub enum Phase {
     /// The server uploads.
     Archiving,
     /// Another node of its cluster uploads.
-    Standby,
+    Passive,
     /// Its cluster is not finalized.
     Waiting,
     /// The archive belongs to another store, so an operator has to act.
@@ -37,7 +37,7 @@ impl Phase {
         match self {
             Phase::Starting => "starting",
             Phase::Archiving => "archiving",
-            Phase::Standby => "standby",
+            Phase::Passive => "standby",
             Phase::Waiting => "waiting",
             Phase::Stopped => "stopped",
         }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use ferric_engine::history::LogPosition;
 
+use super::passive::WriterProgress;
 use super::pending::PendingChunk;
 use super::shared::{Backoff, Claim, Phase, Role, Shared, Status, Worker};
-use super::standby::WriterProgress;
 use super::{PIN, lineage};
 use crate::objects::{ChunkHeader, End, Folder, MAX_OVERLAP, SnapshotId};
 use crate::{Error, Result};
@@ -26,7 +26,7 @@ pub(super) struct Session {
     is_entitled: bool,
     /// The newest epoch that has been seen.
     pub newest_epoch: u64,
-    /// `None` on a standby node.
+    /// `None` on a passive node.
     pub claim: Option<Claim>,
     pub end: Option<End>,
     /// Whether the archive's last chunk could not be read.
@@ -172,7 +172,7 @@ impl Uploader {
         session.is_entitled = node.is_none() || newest_epoch == 0 || writer()?.as_deref() == node;
         session.read_report(shared)?;
         shared.update_for(&session.folder, |state| {
-            state.phase = if session.is_entitled { Phase::Starting } else { Phase::Standby };
+            state.phase = if session.is_entitled { Phase::Starting } else { Phase::Passive };
             (state.is_recognized, state.needs_coordinator) = (true, true);
             let is_empty = session.end.is_none() && !session.is_end_corrupt;
             if state.end.take_if(|end| is_empty && end.chunk.is_some()).is_some() {

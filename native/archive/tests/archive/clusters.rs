@@ -35,7 +35,7 @@ fn another_node_continues_for_a_lost_archiver_without_a_gap() {
     world.write(0, 2, Some((2, 10)));
     world.run(5);
     let phases: Vec<_> = world.servers.iter().map(|it| it.archiver.status().phase).collect();
-    assert_eq!(phases, [Phase::Standby, Phase::Archiving, Phase::Standby]);
+    assert_eq!(phases, [Phase::Passive, Phase::Archiving, Phase::Passive]);
 }
 
 #[test]

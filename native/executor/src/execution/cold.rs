@@ -64,7 +64,8 @@ pub(super) fn note_failure(access: &Access<'_>, session: &mut Session) {
 pub fn note_command(
     access: &mut Access<'_>,
     keyspace: Keyspace,
-    (entry, args): (&CommandEntry, Args<'_>),
+    entry: &CommandEntry,
+    args: Args<'_>,
     max_keys: usize,
 ) {
     let (entry, args) = table::wrapped(entry, args).unwrap_or((entry, args));

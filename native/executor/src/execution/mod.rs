@@ -1,5 +1,5 @@
 //! Layer 4: decodes, admits, routes and runs commands. It reaches handlers and features only
-//! through the [seams](crate::node::seams) that the server was opened with.
+//! through the tables and [features](crate::node::features) that the server was opened with.
 
 mod async_databases;
 mod audit;

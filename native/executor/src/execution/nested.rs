@@ -42,7 +42,7 @@ pub fn nested(ctx: &mut Context<'_, '_>, entry: &'static CommandEntry, args: Arg
     // The script host tracks the keys of a script's commands.
     if session.client().tracking().is_on() && !of_script {
         let transaction = ctx.access.is_in_transaction().then_some(ctx.events);
-        server.track(session.client(), (entry, args), transaction);
+        server.track(session.client(), entry, args, transaction);
     }
     let (mark, position) = (ctx.reply.len(), session.monitor_position());
     let started = time::tick();
@@ -73,7 +73,7 @@ pub fn nested(ctx: &mut Context<'_, '_>, entry: &'static CommandEntry, args: Arg
             break outcome;
         }
         let keyspace = Keyspace { db: session.db(), shards: ctx.shards };
-        cold::note_command(ctx.access, keyspace, (entry, args), usize::MAX);
+        cold::note_command(ctx.access, keyspace, entry, args, usize::MAX);
         // A script or ONCE may have written before it stopped; any other command has done nothing.
         let may_have_written = entry.is(Trait::RunsScript) || entry.is(Trait::Wraps);
         if may_have_written || !ctx.access.may_block() || !ctx.access.has_missing() {
@@ -99,7 +99,7 @@ pub fn nested(ctx: &mut Context<'_, '_>, entry: &'static CommandEntry, args: Arg
         let reply = ctx.reply.as_slice().get(mark..).unwrap_or_default();
         let outcome =
             text.as_deref().map_or(CommandOutcome::Succeeded(reply), CommandOutcome::Failed);
-        audit::nested(server, session, (entry, args), outcome, ctx.in_script || of_script);
+        audit::nested(server, session, entry, args, outcome, ctx.in_script || of_script);
     }
     if is_charged {
         memory::charge_writes(ctx.access, ctx.events, &[])?;
@@ -138,17 +138,17 @@ fn report(
     let Invocation { server, session, entry: outer, .. } = &mut *ctx.caller;
     let (observation, tunables) = (&server.node.observation, server.config().tunables());
     let took = run + session.take_slept();
-    observation.took(session.client(), (entry, args), took, ctx.now_us, tunables);
+    observation.took(session.client(), entry, args, took, ctx.now_us, tunables);
     // A script is counted for its own keys.
     if observation.key_profile.is_on() && outer.is(Trait::RunsTransaction) {
         let cost = Cost { time: run, bytes: request_len(args) };
-        observation.key_profile.count((entry, args), cost, true, ctx.now_us / 1000);
+        observation.key_profile.count(entry, args, cost, true, ctx.now_us / 1000);
     }
     if observation.monitors.any() {
         let (client, db) = (session.client(), session.db());
         let in_script = !outer.is(Trait::RunsTransaction) && !outer.is(Trait::Wraps);
         let origin = if in_script { Origin::Script } else { Origin::Client(client) };
-        let line = monitors::line(origin, db, (entry, args), ctx.now_us);
+        let line = monitors::line(origin, db, entry, args, ctx.now_us);
         session.buffer_monitor_line(line, position);
     }
 }

@@ -310,7 +310,8 @@ fn index_version(
     if !entry.is(Trait::QueriesIndex) {
         return Ok(None);
     }
-    (ctx.caller.server.node.seams.index_version)(ctx, args[1])
+    let mut features = ctx.caller.server.features().iter();
+    features.find_map(|it| it.index_version(ctx, args[1]).transpose()).transpose()
 }
 
 /// Runs a read whose reply the client does not get.

@@ -91,12 +91,7 @@ pub(super) fn charge_all(server: &Server, clients: &[Arc<Client>]) {
     // The longest mailbox stands for all, because their sum counts a message once per subscriber.
     let messages = clients.iter().map(|client| client.mailbox().bytes()).max().unwrap_or(0);
     let shared = server.node.scripts.memory_bytes() + messages + ferric_resp::pool::bytes();
-    account.set(Purpose::Idle, shared as u64 + kept_for_readers(server));
-}
-
-/// The memory that is kept for replicas and for readers of the archive.
-pub(super) fn kept_for_readers(server: &Server) -> u64 {
-    server.node.replicas.memory_bytes() + server.feed().archived.bytes() as u64
+    account.set(Purpose::Idle, shared as u64 + server.features().memory().kept_for_readers);
 }
 
 /// Charges the `bytes` of replies that the application has collected for a client. Returns whether

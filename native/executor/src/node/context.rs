@@ -28,6 +28,14 @@ pub type Handlers = &'static [(&'static str, Handler)];
 /// The handlers of all server commands, by [`CommandEntry::index`].
 pub type HandlerTable = &'static [Option<Handler>];
 
+/// The handlers that a server is opened with.
+#[derive(Clone, Copy)]
+pub struct HandlerTables {
+    pub ordinary: HandlerTable,
+    /// For clients of the Sentinel port, which can run no other commands.
+    pub sentinel: HandlerTable,
+}
+
 /// The context of a server command.
 pub type Context<'c, 'e> = ferric_commands::Context<'c, 'e, Invocation<'c>>;
 
@@ -76,7 +84,7 @@ impl Caller for Invocation<'_> {
     }
 
     fn is_source(&self) -> bool {
-        self.session.source.is_some()
+        self.session.origin.is_source()
     }
 
     fn serves_replicas(&self) -> bool {
@@ -84,7 +92,7 @@ impl Caller for Invocation<'_> {
     }
 
     fn json_dialect(&self) -> Dialect {
-        let version = self.session.source.as_ref().and_then(|source| source.json_version);
+        let version = self.session.origin.source().and_then(|source| source.json_version);
         match self.session.is_replaying() {
             true => Dialect::Module(version.unwrap_or(u32::MAX)),
             false => Dialect::Standard,

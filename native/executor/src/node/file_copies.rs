@@ -27,21 +27,22 @@ const PASSWORD_KEY: &[u8] = b"copy of password";
 /// # Errors
 /// The command has to be run again.
 pub fn record_files(server: &Server, access: &mut Access<'_>) -> Result<(), Fault> {
-    let (options, is_archived) = (server.config().options(), server.archiving().is_some());
+    let options = server.config().options();
+    let needs_all = server.features().iter().any(|it| it.needs_server_files());
     if options.node.is_some() {
         return Ok(());
     }
     let acl = server.acl();
     // The copy of a missing ACL file is kept for the next start.
     if acl.file().exists() {
-        let is_whole = is_archived || options.acl_file.is_none();
+        let is_whole = needs_all || options.acl_file.is_none();
         let users = if is_whole { Some(acl.saved_text()) } else { acl.default_line() };
         report(acl.file(), record(access, USERS_KEY, users.as_deref()))?;
     }
     let settings = &server.node.settings;
     let password = server.config().password_line();
     report(settings, record(access, PASSWORD_KEY, password.as_deref().map(str::as_bytes)))?;
-    if is_archived {
+    if needs_all {
         let text = settings.read_if_present().map_err(|error| format!("ERR {error}").into());
         report(settings, text.and_then(|text| record(access, SETTINGS_KEY, text.as_deref())))?;
     }

@@ -50,13 +50,14 @@ impl MemoryUse {
         let scripts = server.node.scripts.memory_bytes() as u64;
         let process = Os::resident_memory();
         let runtime = RUNTIME.get().copied().unwrap_or(0);
+        let of_features = server.features().memory();
         // Mapped files are not anonymous memory.
-        let store = stats.memory_bytes() - stats.mapped_bytes + server.search().memory().bytes();
+        let store = stats.memory_bytes() - stats.mapped_bytes + of_features.derived;
         let work = account.work_bytes().saturating_sub(account.bytes(Purpose::Reserved));
         let pooled = ferric_resp::pool::bytes() as u64;
         let background = account.bytes(Purpose::Transfers)
             + account.bytes(Purpose::Exports)
-            + super::buffers::kept_for_readers(server);
+            + of_features.kept_for_readers;
         let charged =
             clients + scripts + background + pooled + work + account.bytes(Purpose::Decoding);
         let lost = process.anonymous.saturating_sub(runtime + store + charged);

@@ -13,16 +13,15 @@ use ferric_runtime::sim::probe;
 use ferric_runtime::time;
 
 use crate::base::clock::steady_ms;
+use crate::node::features::Observers;
 use crate::node::gate::Gates;
 use crate::state::blocked::Blocked;
 use crate::state::clients::Clients;
 use crate::state::clients::pause::Pause;
 use crate::state::config::Config;
-use crate::state::feed::Feed;
 use crate::state::forward::mesh::Mesh;
 use crate::state::groups::{Groups, stored};
 use crate::state::pubsub::PubSub;
-use crate::state::search::Search;
 use crate::state::tracking::{Sending, Tracking, Written};
 use crate::state::transactions::watches::Watches;
 use crate::state::uncommitted::Hold;
@@ -44,11 +43,10 @@ pub struct KeyspaceObserver {
     pub mesh: Arc<Mesh>,
     pub gates: Gates,
     pub groups: Arc<Groups>,
-    pub feed: Arc<Feed>,
     pub pause: Arc<Pause>,
     pub field_expiry: Arc<FieldExpiry>,
     /// Each opening of the store has its own.
-    pub search: Arc<Search>,
+    pub(crate) features: Observers,
     /// The engine's periodic task has passed its gate, and has yet to report that change.
     pub is_writing: Arc<AtomicBool>,
 }
@@ -66,16 +64,15 @@ impl KeyspaceObserver {
             mesh,
             gates: Gates::default(),
             groups: Arc::default(),
-            feed: Arc::default(),
             pause: Arc::default(),
             field_expiry: Arc::default(),
-            search: Arc::default(),
+            features: Observers::default(),
             is_writing: Arc::default(),
         }
     }
 
     /// Removes expired hash fields in the background, and then evicts keys if the data exceeds
-    /// `maxmemory` or the search indexes are full.
+    /// `maxmemory` or a feature needs room.
     pub(crate) fn expire_and_evict(&self, access: &mut Access<'_>, layout: Layout) {
         let began = time::now();
         while self.gates.serves()
@@ -104,8 +101,8 @@ impl KeyspaceObserver {
             && time::since(began) < FIELD_EXPIRY_TIME
         {}
         self.config.eviction().in_background(access, &events);
-        if self.gates.serves() && self.search.needs_eviction(self.config.eviction()) {
-            self.search.evict(access, self.config.eviction(), &events);
+        if self.gates.serves() {
+            self.features.iter().for_each(|it| it.make_room(access, &self.config, &events));
         }
     }
 
@@ -123,14 +120,14 @@ impl KeyspaceObserver {
             || self.tracking.is_wanted()
     }
 
-    /// [`Observer::changed`] while there are search indexes, and for a hash's last fields.
+    /// [`Observer::changed`] while a feature is active, and for a hash's last fields.
     #[inline(never)]
-    fn index_and_report(&self, space: u16, key: &[u8], change: Change) -> bool {
+    fn pass_on_and_report(&self, space: u16, key: &[u8], change: Change) -> bool {
         if change == Change::Emptied {
             self.field_expiry.note_emptied(space, key);
         }
-        if self.search.is_active() {
-            self.search.changed(space, key);
+        if self.features.are_active() {
+            self.features.iter().for_each(|it| it.changed(space, key));
         }
         self.is_observed() && self.report(space, key, change)
     }
@@ -227,20 +224,20 @@ impl Drop for BackgroundReporter<'_> {
 
 impl Observer for KeyspaceObserver {
     fn changed(&self, space: u16, key: &[u8], change: Change) -> bool {
-        if self.search.is_active() || change == Change::Emptied {
-            return self.index_and_report(space, key, change);
+        if self.features.are_active() || change == Change::Emptied {
+            return self.pass_on_and_report(space, key, change);
         }
         self.is_observed() && self.report(space, key, change)
     }
 
     fn replicated(&self, space: u16, key: &[u8]) {
-        self.search.replicated(space, key);
+        self.features.iter().for_each(|it| it.replicated(space, key));
     }
 
     fn rearranged(&self, after: &[Option<u16>], has_key: &dyn Fn(u16, &[u8]) -> bool) {
         self.watches.rearranged(after, has_key);
         self.blocked.rearranged(after, has_key);
-        self.search.rearranged(after);
+        self.features.iter().for_each(|it| it.rearranged(after));
         if (0..).zip(after).any(|(space, before)| before.is_some_and(|before| before != space)) {
             self.field_expiry.request_scan();
         }
@@ -257,8 +254,8 @@ impl Observer for KeyspaceObserver {
     }
 
     fn needs_log_from(&self, access: &mut Access<'_>) -> Option<Lsn> {
-        let of_feed = self.feed.needs_log_from(access, &self.config);
-        of_feed.into_iter().chain(stored::held_log(access)).min()
+        let needs = self.features.iter().filter_map(|it| it.needs_log_from(access, &self.config));
+        needs.min().into_iter().chain(stored::held_log(access)).min()
     }
 
     fn repeats_log(&self) -> bool {
@@ -278,7 +275,7 @@ impl Observer for KeyspaceObserver {
     }
 
     fn closing(&self) {
-        self.search.close();
+        self.features.iter().for_each(|it| it.closing());
     }
 
     fn expired(&self, keys: Vec<Changed>) {

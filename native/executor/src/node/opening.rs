@@ -21,11 +21,10 @@ use ferric_values::registry::ValueCodec;
 use crate::base::clock::steady_ms;
 use crate::base::codec::value_codec;
 use crate::base::progress::{Next, Progress};
+use crate::node::features::{Features, OpenedStore};
 use crate::node::observer::KeyspaceObserver;
-use crate::node::server::Server;
+use crate::node::server::{Node, Server};
 use crate::state::acl::File;
-use crate::state::search::saved::Directory;
-use crate::state::search::{RunIndexer, Search};
 use crate::state::statistics::ExternalCounters;
 
 /// Number of earlier generations whose committed positions are remembered.
@@ -45,21 +44,12 @@ pub struct Opening {
     pub is_drained: AtomicBool,
     /// The last position or ticket that a drain has seen released.
     pub released: AtomicU64,
-    pub search: Arc<Search>,
+    pub(crate) features: Features,
 }
 
 impl Opening {
-    /// A placeholder has no `search`.
-    pub fn new(generation: u64, search: Option<Arc<Search>>) -> Opening {
-        let (leadership, is_placeholder) = (random_u64().max(1), search.is_none());
-        let search = search.unwrap_or_default();
-        Opening { generation, leadership, is_placeholder, search, ..Opening::default() }
-    }
-
-    /// Whether writes have to pass [`Seams::admit_write`](crate::node::seams::Seams::admit_write).
-    #[inline]
-    pub fn limits_writes(&self) -> bool {
-        self.search.limits_writes()
+    pub fn new(generation: u64, features: Features) -> Opening {
+        Opening { generation, leadership: random_u64().max(1), features, ..Opening::default() }
     }
 }
 
@@ -98,12 +88,6 @@ impl Server {
     #[inline]
     pub fn generation(&self) -> u64 {
         self.opening().generation
-    }
-
-    /// The search indexes.
-    #[inline]
-    pub fn search(&self) -> &Arc<Search> {
-        &self.opening().search
     }
 
     /// Identifies the period in which this opening leads.
@@ -149,33 +133,23 @@ impl Server {
         let engine = Engine::open(for_values(options, self.databases()))?;
         // The placeholder has no data to lose.
         let _ = engine.close();
-        Ok(self.replace(engine, None))
+        let opening = Opening::new(self.generation() + 1, self.features().successors());
+        Ok(self.replace(engine, Opening { is_placeholder: true, ..opening }))
     }
 
     /// Reopens the store, and replaces this server with one that uses it.
     ///
     /// # Errors
     /// See [`OpenError`]. This server then stays in place.
-    pub fn reopen(&self, mut options: Options) -> Result<Arc<Server>, OpenError> {
-        self.archiving().iter().for_each(|archiving| archiving.prepare(&mut options));
-        let (engine, search) = open_engine(
-            options,
-            &self.node.observer,
-            &self.node.settings,
-            self.node.seams.run_indexer,
-        )?;
-        self.attach_archive(&engine);
-        Ok(self.replace(engine, Some(search)))
+    pub fn reopen(&self, options: Options) -> Result<Arc<Server>, OpenError> {
+        let generation = self.generation() + 1;
+        let features = self.features().successors();
+        let Node { observer, settings, .. } = &*self.node;
+        let engine = open_engine(options, observer, settings, &features, generation)?;
+        Ok(self.replace(engine, Opening::new(generation, features)))
     }
 
-    fn attach_archive(&self, engine: &Arc<Engine>) {
-        if let Some(Err(why)) = self.archiving().map(|archiving| archiving.attach(engine)) {
-            log::error!("nothing is archived: {why}");
-        }
-    }
-
-    fn replace(&self, engine: Arc<Engine>, search: Option<Arc<Search>>) -> Arc<Server> {
-        let opening = Opening::new(self.generation() + 1, search);
+    fn replace(&self, engine: Arc<Engine>, opening: Opening) -> Arc<Server> {
         let (next, openings) = (Arc::new(self.successor(engine, opening)), &self.node.openings);
         self.node.pause.hold_expiry(next.engine());
         let mut ends = openings.ends.lock();
@@ -224,16 +198,16 @@ impl Server {
     }
 }
 
-/// Opens the store and its search indexes, which are saved beside the file `settings`.
+/// Opens the store for this generation, and tells the features.
 pub fn open_engine(
-    options: Options,
+    mut options: Options,
     observer: &KeyspaceObserver,
     settings: &File,
-    run_indexer: RunIndexer,
-) -> Result<(Arc<Engine>, Arc<Search>), OpenError> {
-    let search = Arc::<Search>::default();
-    let search_config = Arc::clone(&observer.config);
-    let observer = KeyspaceObserver { search: Arc::clone(&search), ..observer.clone() };
+    features: &Features,
+    generation: u64,
+) -> Result<Arc<Engine>, OpenError> {
+    features.iter().for_each(|feature| feature.prepare(&mut options));
+    let observer = KeyspaceObserver { features: features.observers.clone(), ..observer.clone() };
     let observer = &Arc::new(observer);
     let mut options = for_values(options, observer.config.options().databases);
     options.usage = Arc::clone(observer.config.eviction().usage());
@@ -247,7 +221,6 @@ pub fn open_engine(
     let max_whole_elements = Some(Box::new(max_whole_elements) as _);
     options.codec = Arc::new(ValueCodec { page_size, max_whole_elements });
     options.observer = Arc::clone(observer) as _;
-    observer.feed.reopen();
     // A node of a cluster scans when it begins to lead.
     if options.replication.is_none() {
         observer.field_expiry.request_scan();
@@ -262,12 +235,17 @@ pub fn open_engine(
         }
         regular.watches.turns.expire(steady_ms());
         regular.tracking.tidy();
-        regular.search.tend();
+        regular.features.iter().cloned().for_each(|feature| feature.tend());
     }));
-    let path = settings.path().with_file_name("search");
-    let directory = Directory { io: Arc::clone(settings.io()), path };
-    search.open(&engine, directory, search_config, run_indexer);
-    Ok((engine, search))
+    let store = OpenedStore {
+        engine: &engine,
+        config: &observer.config,
+        settings,
+        activity: &features.observers.activity,
+        is_reopened: generation > 0,
+    };
+    features.iter().cloned().for_each(|feature| feature.opened(&store));
+    Ok(engine)
 }
 
 /// Sets the engine options that describe values and keys.

@@ -15,7 +15,8 @@ impl Server {
     pub fn track(
         &self,
         client: &Client,
-        (entry, args): (&CommandEntry, Args<'_>),
+        entry: &CommandEntry,
+        args: Args<'_>,
         transaction: Option<&Events<'_>>,
     ) {
         // A script registers its keys once it reads.
@@ -40,7 +41,8 @@ impl Server {
     pub(crate) fn track_on_entry_node(
         &self,
         client: u64,
-        (entry, args): (&CommandEntry, Args<'_>),
+        entry: &CommandEntry,
+        args: Args<'_>,
         declared: Args<'_>,
     ) {
         /// With more declared keys, registering one again costs less than searching for it.

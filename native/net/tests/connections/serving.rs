@@ -94,7 +94,7 @@ fn nothing_is_acknowledged_when_the_disk_fails(setup: &Setup) {
 fn a_slow_disk_delays_only_clients_that_wait_for_it(setup: &Setup) {
     let (mut writer, id) = setup.identified();
     writer.ask("SET old 1\n", "+OK\n");
-    // More than once, because the thread that was stuck has to become the standby.
+    // More than once, because the thread that was stuck has to become the spare.
     for round in 0..3 {
         let stopped = setup.node().stop_disk();
         writer.send(&format!("SET new {round}\n"));

@@ -1,30 +1,24 @@
-//! Layer 6: the handlers of the commands about the server, its clients and its users.
+//! The handlers of the commands about the server, its clients and its users. A feature has its own.
 //!
 //! Each file lists its own handlers in `HANDLERS`, and `ALL` lists the files.
 
 mod acknowledge;
 mod acl;
 pub(crate) mod administration;
-mod archive;
 mod clients;
 pub(crate) mod discovery;
-mod erasure;
-mod export;
-mod feed;
-mod group;
 mod migrate;
 mod once;
 mod pubsub;
 mod replay;
-mod replicaof;
 pub(crate) mod scripts;
-mod search;
 mod transactions;
 
 use std::sync::LazyLock;
 
 use ferric_commands::table::{entries, lookup_full};
 
+use crate::features;
 use crate::node::context::{Handler, Handlers};
 
 const ALL: &[Handlers] = &[
@@ -50,7 +44,6 @@ const ALL: &[Handlers] = &[
     administration::persistence::HANDLERS,
     administration::replication::HANDLERS,
     administration::slowlog::HANDLERS,
-    archive::HANDLERS,
     clients::HANDLERS,
     clients::connection::HANDLERS,
     clients::kill::HANDLERS,
@@ -59,33 +52,25 @@ const ALL: &[Handlers] = &[
     clients::tracking::HANDLERS,
     discovery::cluster::HANDLERS,
     discovery::sentinel::HANDLERS,
-    erasure::HANDLERS,
-    export::HANDLERS,
-    feed::changes::HANDLERS,
-    feed::consumers::HANDLERS,
-    group::HANDLERS,
     migrate::HANDLERS,
     once::HANDLERS,
     pubsub::HANDLERS,
     pubsub::inspect::HANDLERS,
     pubsub::subscribe::HANDLERS,
     replay::HANDLERS,
-    replicaof::HANDLERS,
     scripts::cache::HANDLERS,
     scripts::eval::HANDLERS,
     scripts::function::HANDLERS,
-    search::aliases::HANDLERS,
-    search::cursors::HANDLERS,
-    search::documents::HANDLERS,
-    search::indexes::HANDLERS,
-    search::query::HANDLERS,
-    search::vocabulary::HANDLERS,
     transactions::HANDLERS,
 ];
 
+fn all() -> impl Iterator<Item = Handlers> {
+    ALL.iter().chain(features::HANDLERS.iter().copied().flatten()).copied()
+}
+
 static BY_INDEX: LazyLock<Box<[Option<Handler>]>> = LazyLock::new(|| {
     let mut functions = vec![None; entries().len()];
-    for (name, handler) in ALL.iter().copied().flatten() {
+    for (name, handler) in all().flatten() {
         if let Some(entry) = lookup_full(name.as_bytes()) {
             functions[entry.index] = Some(*handler);
         }
@@ -104,10 +89,10 @@ mod tests {
     #[test]
     fn each_command_of_the_server_has_one_function_and_no_other_has() {
         for entry in entries() {
-            let named = ALL.iter().copied().flatten().filter(|(name, _)| *name == entry.full_name);
+            let named = all().flatten().filter(|(name, _)| *name == entry.full_name);
             assert_eq!(named.count(), usize::from(entry.command.of_server), "{}", entry.full_name);
         }
-        let named = ALL.iter().map(|functions| functions.len()).sum::<usize>();
+        let named = all().map(|functions| functions.len()).sum::<usize>();
         assert_eq!(by_index().iter().flatten().count(), named);
     }
 }

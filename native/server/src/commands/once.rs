@@ -12,7 +12,7 @@ use crate::execution::once::attempt;
 use crate::execution::once::call::{self, Call, Subject};
 use crate::execution::once::{Attempt, prepare_reply};
 use crate::execution::order;
-use crate::features::replicaof::migration_status;
+use crate::features::replication::source::source_status;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::once::count;
 use crate::node::server::permit::READ_ONLY;
@@ -50,7 +50,7 @@ fn once(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(args.iter().map(|arg| arg.len()).sum(), attempt::MAX_HASHED_BYTES)?;
     let attempt = Attempt::of_commands(ctx, &call, [(entry, inner)]);
     if is_queued {
-        return run(ctx, &attempt, (entry, inner));
+        return run(ctx, &attempt, entry, inner);
     }
     call::refuse_blocking_read(entry, inner)?;
     count::refresh(ctx);
@@ -61,7 +61,7 @@ fn once(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         if entry.has(Flag::Blocking) && !ctx.caller.session.running.once.has_timed_out {
             ctx.caller.session.running.once.call = Some(Queued::new(ctx.caller.entry, args));
         }
-        let outcome = transact(ctx, &attempt, (entry, inner), is_wide);
+        let outcome = transact(ctx, &attempt, entry, inner, is_wide);
         ctx.caller.session.running.once.call = None;
         let Err(fault) = outcome else {
             ctx.caller.session.commit(&ctx.caller.server.node.scripts, ctx.access);
@@ -83,7 +83,8 @@ fn once(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 fn transact(
     ctx: &mut Context<'_, '_>,
     attempt: &Attempt,
-    (entry, args): (&'static CommandEntry, Args<'_>),
+    entry: &'static CommandEntry,
+    args: Args<'_>,
     is_wide: bool,
 ) -> Outcome {
     if is_wide {
@@ -96,7 +97,7 @@ fn transact(
         shards.begin(ctx.access)?;
     }
     order::opened(ctx)?;
-    run(ctx, attempt, (entry, args))?;
+    run(ctx, attempt, entry, args)?;
     if ctx.access.needs_more_shards() {
         return Err(Fault::Rerun(Rerun::Contended));
     }
@@ -107,7 +108,8 @@ fn transact(
 fn run(
     ctx: &mut Context<'_, '_>,
     attempt: &Attempt,
-    (entry, args): (&'static CommandEntry, Args<'_>),
+    entry: &'static CommandEntry,
+    args: Args<'_>,
 ) -> Outcome {
     if attempt.replay(ctx)? {
         return Ok(());
@@ -166,7 +168,7 @@ fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 /// `FERRICSTORE.ONCE FLUSH`. It is not atomic; if it is run again, it deletes what is left.
 fn flush(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     // A standby's records are its source's.
-    if migration_status(ctx.caller.server).is_some_and(|it| it.position.is_standby) {
+    if source_status(ctx.caller.server).is_some_and(|it| it.position.is_standby) {
         return Err(Fault::error(READ_ONLY));
     }
     let (space, mut cursor) = (ctx.caller.server.engine().reserved_space(), 0);

@@ -179,7 +179,7 @@ fn configure(settings: &Settings) -> Result<Config, String> {
     };
     disabled(settings.get("disabled-commands").list())
         .map_err(|why| format!("FERRICSTORE_DISABLED_COMMANDS: {why}"))?;
-    crate::state::archive::Archiving::configure(&options, Arc::new(PosixIo), data_dir)?;
+    crate::features::archive::Archiving::configure(&options, Arc::new(PosixIo), data_dir)?;
     let file = File::new(Arc::new(PosixIo), data_dir.join(sidecars::SETTINGS));
     Config::read(&options, data_dir.join(sidecars::USERS), &file)
 }

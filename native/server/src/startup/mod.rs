@@ -1,4 +1,4 @@
-//! Layer 7: assembles a server from its options and the other layers.
+//! Assembles a server from its options and the other layers.
 
 pub mod check;
 pub(crate) mod dry_run;
@@ -12,26 +12,26 @@ use ferric_engine::{OpenError, Options};
 
 use crate::base::options::ServerOptions;
 use crate::commands;
-use crate::features::archive::start_archiving;
-use crate::features::export::save::check_saves;
-use crate::features::export::slots::remove_unfinished_exports;
+use crate::features;
+use crate::features::archive::{self, Archiving, start_archiving};
 use crate::features::groups::alone::open_group_alone;
 use crate::features::groups::record::lead_group;
-use crate::features::replicas::consent::begin_run;
-use crate::features::replicas::roster;
-use crate::features::{archive, search};
+use crate::features::replication::export::save::check_saves;
+use crate::features::replication::export::slots::remove_unfinished_exports;
+use crate::features::replication::replicas::consent::begin_run;
+use crate::features::replication::replicas::roster;
+use crate::features::replication::standby::is_incomplete_store;
 use crate::node::catalog::copied::copy_catalog_after_outage;
 use crate::node::catalog::libraries::copy_libraries_after_outage;
 use crate::node::catalog::node::{discard_catalog, lead_catalog};
+use crate::node::context::HandlerTables;
 use crate::node::file_copies::{record_at_start, recover};
 use crate::node::memory_use::measure_runtime;
 use crate::node::min_replicas::warn_if_replicas_are_required;
 use crate::node::observer::KeyspaceObserver;
 use crate::node::opening::{Opening, open_engine};
-use crate::node::seams::Seams;
 use crate::node::server::{Node, Server};
 use crate::state::acl::{CommandSet, File};
-use crate::state::archive::Archiving;
 use crate::state::config::Config;
 use crate::state::sidecars;
 
@@ -40,7 +40,7 @@ use crate::state::sidecars;
 ///
 /// # Errors
 /// See [`OpenError`].
-pub fn open(mut engine: Options, options: ServerOptions) -> Result<Server, OpenError> {
+pub fn open(engine: Options, options: ServerOptions) -> Result<Server, OpenError> {
     let options = ServerOptions { durability: engine.durability, ..options };
     let disabled = disabled(&options.disabled_commands).map_err(OpenError::Config)?;
     let data_dir: PathBuf = sidecar(&engine, &options, "").components().collect();
@@ -48,24 +48,30 @@ pub fn open(mut engine: Options, options: ServerOptions) -> Result<Server, OpenE
         .map_err(OpenError::Config)?;
     let users = sidecar(&engine, &options, sidecars::USERS);
     let file = |name| File::new(Arc::clone(&engine.io), sidecar(&engine, &options, name));
-    let files = (file(sidecars::SETTINGS), file(sidecars::STARTUP));
-    let read_config = || Config::read(&options, users.clone(), &files.0).map_err(OpenError::Config);
+    let settings = file(sidecars::SETTINGS);
+    let startup = file(sidecars::STARTUP);
+    let read_config =
+        || Config::read(&options, users.clone(), &settings).map_err(OpenError::Config);
     // A restore changes the directory and the archive's owner, and may bring other files.
     if archiving.as_ref().is_some_and(|it| it.restores) && options.acl_file.as_ref() != Some(&users)
     {
         read_config()?;
     }
-    archive::before_opening(archiving.as_ref(), &engine, &data_dir).map_err(OpenError::Config)?;
+    archive::before_opening(archiving.as_ref(), &engine, &data_dir, is_incomplete_store)
+        .map_err(OpenError::Config)?;
     let config = read_config()?;
     let acl = Arc::clone(config.acl());
-    archiving.iter().for_each(|archiving| archiving.prepare(&mut engine));
     let is_single = engine.replication.is_none();
     let observer = KeyspaceObserver::new(config);
     measure_runtime();
-    let seams = seams();
-    let (engine, search) = open_engine(engine, &observer, &files.0, seams.run_indexer)?;
-    let node = Node::new(observer, acl, disabled, files, archiving, seams);
-    let server = Server::new(Arc::new(node), engine, Opening::new(0, Some(search)));
+    let features = features::assemble(archiving);
+    let engine = open_engine(engine, &observer, &settings, &features, 0)?;
+    let handlers = HandlerTables {
+        ordinary: commands::by_index(),
+        sentinel: commands::discovery::sentinel::by_index(),
+    };
+    let node = Node::new(observer, acl, disabled, settings, startup, handlers);
+    let server = Server::new(Arc::new(node), engine, Opening::new(0, features));
     server.node.idle_times.begin_serving(server.engine().clock_ms());
     let recovered = recover(server.config(), server.engine()).map_err(OpenError::Config)?;
     server.restore_functions()?;
@@ -103,18 +109,6 @@ pub fn begin_leading(server: &Server) -> Result<(), String> {
     server.field_expiry().request_scan();
     let functions = server.restore_functions().map_err(|error| error.to_string());
     functions.and_then(|()| copy_libraries_after_outage(server)).and(catalog)
-}
-
-fn seams() -> Seams {
-    Seams {
-        handlers: commands::by_index(),
-        sentinel_handlers: commands::discovery::sentinel::by_index(),
-        admit_write: search::writes::admit,
-        merge: search::merge::merge,
-        begin_relay: search::relay::begin,
-        run_indexer: search::indexer::run,
-        index_version: search::index_version,
-    }
 }
 
 /// The set of these commands; `None` if there are none.

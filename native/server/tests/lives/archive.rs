@@ -85,7 +85,12 @@ pub fn restore(from: &Machine) -> Machine {
         progress: &mut |_| Ok(()),
     };
     let archive = Archive::new(from.archive.clone());
-    ferric_server::archive::restore::restore(&archive, request, RESTORE_MEMORY_BYTES)
-        .expect("the archive is restored");
+    ferric_server::archive::restore::restore(
+        &archive,
+        request,
+        RESTORE_MEMORY_BYTES,
+        ferric_server::replication::is_incomplete_store,
+    )
+    .expect("the archive is restored");
     target
 }

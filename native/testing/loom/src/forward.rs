@@ -2,7 +2,7 @@
 
 use crate::base::sync as atomic;
 
-#[path = "../../../state/src/state/forward/fence.rs"]
+#[path = "../../../state/src/forward/fence.rs"]
 pub(crate) mod fence;
-#[path = "../../../state/src/state/forward/mark_changes.rs"]
+#[path = "../../../state/src/forward/mark_changes.rs"]
 pub(crate) mod mark_changes;

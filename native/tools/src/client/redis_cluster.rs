@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ferric_server::replicaof::Shard;
+use ferric_server::replication::Shard;
 
 use super::{Connection, Endpoint, text};
 use crate::Outcome;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use ferric_net::client_tls::{self, SettingNames};
-use ferric_server::replicaof::{Halves, Tls};
+use ferric_server::replication::{Halves, Tls};
 use socket2::Socket;
 
 use crate::Outcome;

@@ -5,7 +5,7 @@ use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use ferric_resp::Value;
-use ferric_server::replicaof::key_count;
+use ferric_server::replication::key_count;
 use lexopt::{Parser, ValueExt};
 
 use super::options::{Options, password};

@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use ferric_resp::Value;
-use ferric_server::replicaof::Shard;
+use ferric_server::replication::Shard;
 use ferric_sharding::{GroupId, SlotSet};
 
 use super::follow::{COMMAND, OUTAGE_TIMEOUT, POLL_INTERVAL, Screen, Status, connect, failure};

@@ -17,6 +17,7 @@ use ferric_engine::io::PosixIo;
 use ferric_engine::origin::TAKE_OVER_COMMAND;
 use ferric_engine::{Clock, CloudTier, OWNERSHIP_FILES, SystemClock, tools};
 use ferric_server::archive::restore::{MARKER, Summary, restore};
+use ferric_server::replication::is_incomplete_store;
 use ferric_sharding::GroupId;
 use lexopt::{Parser, ValueExt};
 
@@ -228,10 +229,11 @@ fn execute_one(
         succeeds: 0,
         progress: &mut progress,
     };
-    let summary = restore(&archive, request, MEMORY_BUDGET_BYTES).inspect_err(|_| {
-        // Ignore a failure in favor of the restore's error. A directory that is not empty stays.
-        drop(is_new.then(|| std::fs::remove_dir(dir)));
-    })?;
+    let summary = restore(&archive, request, MEMORY_BUDGET_BYTES, is_incomplete_store)
+        .inspect_err(|_| {
+            // Ignore a failure in favor of the restore's error. A directory that is not empty stays.
+            drop(is_new.then(|| std::fs::remove_dir(dir)));
+        })?;
     let mut text = format!("{summary}\n");
     if let Some((location, limit)) = tier_location.zip(options.local_limit) {
         text += &format!(

@@ -17,8 +17,8 @@ use crate::execution::sentinel;
 use crate::node::buffers::{CHARGE_STEP_BYTES, charge_client, queued_bytes};
 use crate::node::context::{Args, Outcome};
 use crate::node::discovery::Service;
+use crate::node::features::{Admission, WriteRequest};
 use crate::node::min_replicas::{begins_write, lacks_replicas_for, requires_replicas};
-use crate::node::seams::{Admission, WriteRequest};
 use crate::node::server::permit::READ_ONLY;
 use crate::state::acl::CallOrigin;
 use crate::state::refusal::{self, Refusal};
@@ -60,7 +60,7 @@ impl Batch<'_> {
         let earlier = self.access.earlier_commands();
         let Batch { server, session, access, events, long, .. } = self;
         let request = WriteRequest { args, access, events: Some(events), long: *long };
-        let admission = (server.node.seams.admit_write)(server, session, request);
+        let admission = server.features().admit_write(server, session, request);
         self.access.keep_locked(false);
         self.report_evictions(earlier);
         match admission {
@@ -106,7 +106,7 @@ impl Batch<'_> {
         // As a whole, or its messages would be sent without its writes.
         if entry.command.handler.is_none()
             && self.server.is_read_only()
-            && self.session.source.is_none()
+            && !self.session.origin.is_source()
             && begins_write(self.server, self.session, entry, args)
         {
             return Err(Refusal::of(entry, READ_ONLY));
@@ -116,7 +116,7 @@ impl Batch<'_> {
                 .map_err(|text| Refusal::of(entry, text))?;
         }
         if let Some(multi) = self.session.multi() {
-            once::admit_queued(self.server, self.session, multi, (entry, args))
+            once::admit_queued(self.server, self.session, multi, entry, args)
                 .map_err(|text| Refusal::of(entry, text))?;
         }
         if self.server.config().eviction().is_exhausted()

@@ -140,7 +140,7 @@ impl<'c> Batch<'c> {
             failure: if leads { server.engine().failure() } else { None },
             audited: server.audit().is_on(),
             full: leads && server.engine().paused().is_some(),
-            limits_writes: leads && server.opening().limits_writes(),
+            limits_writes: leads && server.features().limit_writes(),
             write_refusal: None,
             is_only_copy: server.awaits_second_voter(),
             server,
@@ -177,10 +177,12 @@ impl<'c> Batch<'c> {
     pub fn begin(&mut self, is_live: bool) {
         let lock_timeout = match self.has_long_limits {
             false => LOCK_TIMEOUT,
-            true if self.session.is_http() && !self.session.forward.is_remote => HTTP_LOCK_TIMEOUT,
+            true if self.session.origin.is_http() && !self.session.forward.is_remote => {
+                HTTP_LOCK_TIMEOUT
+            }
             true => LONG_LOCK_TIMEOUT,
         };
-        self.protect_standby();
+        self.leave_writes_to_source();
         let Batch { server, access, .. } = self;
         self.session.note_rights();
         if is_live {

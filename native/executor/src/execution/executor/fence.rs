@@ -19,11 +19,11 @@ use crate::node::fence::HeldReply;
 use crate::state::uncommitted::Position;
 
 impl Batch<'_> {
-    /// Keeps a client from changing a standby's data, whatever its command's flags say. A store
-    /// becomes a standby behind a fence, so this is due wherever one may have passed.
+    /// Keeps a client from changing a store that has a source, whatever its command's flags say. A
+    /// store gets a source behind a fence, so this is due wherever one may have passed.
     #[inline]
-    pub(super) fn protect_standby(&mut self) {
-        if self.session.source.is_none() {
+    pub(super) fn leave_writes_to_source(&mut self) {
+        if !self.session.origin.is_source() {
             self.access.leave_writes_to_source();
         }
     }
@@ -47,8 +47,8 @@ impl Batch<'_> {
         let account = Arc::clone(self.session.account());
         let rights = self.session.rights;
         let was_read_only = server.is_read_only() && !entry.has(Flag::Write);
-        self.protect_standby();
-        let may_write_anyway = self.session.source.is_some() || entry.is(Trait::ManagesStore);
+        self.leave_writes_to_source();
+        let may_write_anyway = self.session.origin.is_source() || entry.is(Trait::ManagesStore);
         let known_orphans = self.known_orphans;
         if self.asks_before_effects(entry) {
             client.cancellation.allow();
@@ -104,7 +104,7 @@ impl Batch<'_> {
         self.counted = None;
         let is_fenced = !matches!(ran, Ran::Done) || self.pass_fence(entry, mark);
         self.counted = Some(self.server.node.router.calls.admit());
-        self.protect_standby();
+        self.leave_writes_to_source();
         self.session.note_rights();
         if is_fenced && self.session.running.fence.as_ref().is_some_and(|it| it.closes_caller) {
             self.session.close();

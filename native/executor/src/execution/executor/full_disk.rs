@@ -24,7 +24,7 @@ impl Batch<'_> {
             || entry.is(Trait::RunsScript)
             || entry.is(Trait::RunsTransaction);
         // A migration's batches report a full disk themselves, and have no client.
-        if !uses_keys || !self.waits() || self.session.source.is_some() {
+        if !uses_keys || !self.waits() || self.session.origin.is_source() {
             return None;
         }
         if entry.is(Trait::ListsKeys) {

@@ -29,7 +29,7 @@ impl Server {
         out: &mut Vec<u8>,
         long: bool,
     ) -> Progress {
-        self.execute_with(session, bytes, (out, None), long, None)
+        self.execute_with(session, bytes, out, None, long, None)
     }
 
     /// Like `execute`, at a given Unix time in microseconds.
@@ -41,7 +41,7 @@ impl Server {
         long: bool,
         now_us: u64,
     ) -> Progress {
-        self.execute_with(session, bytes, (out, None), long, Some(now_us))
+        self.execute_with(session, bytes, out, None, long, Some(now_us))
     }
 
     /// [`Server::execute`] for a caller that sends the replies at once and must not block. The last
@@ -54,7 +54,7 @@ impl Server {
         out: &mut Vec<u8>,
     ) -> (Progress, Option<PinnedReply<'_>>) {
         let mut pinned = None;
-        let progress = self.execute_with(session, bytes, (out, Some(&mut pinned)), false, None);
+        let progress = self.execute_with(session, bytes, out, Some(&mut pinned), false, None);
         // The replies may have been withdrawn.
         (progress, pinned.filter(|pinned| pinned.at < out.len()))
     }
@@ -73,7 +73,8 @@ impl Server {
         &'s self,
         session: &mut Session,
         bytes: &[u8],
-        (out, pinned): (&mut Vec<u8>, Option<&mut Option<PinnedReply<'s>>>),
+        out: &mut Vec<u8>,
+        pinned: Option<&mut Option<PinnedReply<'s>>>,
         long: bool,
         fixed_us: Option<u64>,
     ) -> Progress {
@@ -88,7 +89,7 @@ impl Server {
             return progress;
         }
         if session.streamed.is_some() {
-            return Progress::of(self.continue_streamed(session, (bytes, out), long, now_us));
+            return Progress::of(self.continue_streamed(session, bytes, out, long, now_us));
         }
         if let Some(write_output) = session.output_source {
             return Progress::of(write_output(self, session, bytes, out));
@@ -114,19 +115,13 @@ impl Server {
         let may_repeat = permit.leads && out.len() == start && pending.len() <= MAX_REPEATED_BYTES;
         let kept = may_repeat.then(|| pending.to_vec());
         if bytes.is_empty()
-            && let Some(progress) = self.deliver(session, out)
+            && let Some(progress) = self.deliver_messages(session, out)
         {
             return progress;
         }
-        let Completed { mut progress, needs_lease, has_only_read } = run_batch(
-            self,
-            session,
-            &permit,
-            bytes,
-            (out, pinned),
-            long,
-            (now_us, fixed_us.is_none()),
-        );
+        let timing = Timing { long, now_us, is_live: fixed_us.is_none() };
+        let Completed { mut progress, needs_lease, has_only_read } =
+            run_batch(self, session, &permit, bytes, Output { out, pinned }, timing);
         let has_lapsed = needs_lease && !self.serves();
         // A stopped read is still in the input, behind the reads that are kept for repetition.
         if let Some(mut reads) = kept.filter(|_| has_only_read)
@@ -197,6 +192,21 @@ struct Completed {
     has_only_read: bool,
 }
 
+/// Where a batch writes its replies.
+struct Output<'o, 's> {
+    out: &'o mut Vec<u8>,
+    /// Takes a large value that is sent without being copied, if the caller can do that.
+    pinned: Option<&'o mut Option<PinnedReply<'s>>>,
+}
+
+struct Timing {
+    /// The thread may block.
+    long: bool,
+    now_us: u64,
+    /// That is a reading of the clock, and not a time that a test has fixed.
+    is_live: bool,
+}
+
 /// Runs as many commands as one access to the engine allows.
 #[inline]
 fn run_batch<'s>(
@@ -204,10 +214,11 @@ fn run_batch<'s>(
     session: &mut Session,
     permit: &Permit<'_>,
     bytes: &[u8],
-    (out, pinned): (&mut Vec<u8>, Option<&mut Option<PinnedReply<'s>>>),
-    long: bool,
-    (now_us, is_live): (u64, bool),
+    output: Output<'_, 's>,
+    timing: Timing,
 ) -> Completed {
+    let Output { out, pinned } = output;
+    let Timing { long, now_us, is_live } = timing;
     // Take the input out of the session, so that the decoder can borrow it while commands change the
     // session.
     let mut input = std::mem::take(&mut session.input);

@@ -70,7 +70,7 @@ impl<'c> Batch<'c> {
         }
         let tracks = self.session.client().tracking().is_on();
         if tracks {
-            self.server.track(self.session.client(), (entry, args), None);
+            self.server.track(self.session.client(), entry, args, None);
         }
         if self.long {
             self.begin_uncounted(entry, args);
@@ -95,7 +95,7 @@ impl<'c> Batch<'c> {
             self.session.skip_seeds(run.succeeded());
         }
         if matches!(outcome, Err(Fault::Rerun(Rerun::Contended))) {
-            (outcome, control) = self.restart((entry, args), false, mark);
+            (outcome, control) = self.restart(entry, args, false, mark);
         }
         if self.long && outcome == Err(Fault::Rerun(Rerun::Long)) {
             // Each retry would repeat the work that precedes its lock.
@@ -133,7 +133,7 @@ impl<'c> Batch<'c> {
                 self.session.running.since_us = self.now_us;
             }
             if self.audited && *next == Next::Waiting {
-                audit::waiting(self.server, self.session, (entry, args));
+                audit::waiting(self.server, self.session, entry, args);
             }
             self.session.note_stop(next, self.server.engine());
         } else {
@@ -155,7 +155,7 @@ impl<'c> Batch<'c> {
             if self.audited {
                 self.unlock_unless_reporting();
                 let reply = self.reply.as_slice().get(mark..).unwrap_or_default();
-                audit::finished(self.server, self.session, (entry, args), reply);
+                audit::finished(self.server, self.session, entry, args, reply);
             }
             if tracks {
                 self.session.end_caching_choice(entry);

@@ -50,7 +50,7 @@ impl Batch<'_> {
             let is_sent_here = self.session.peer().transport != Transport::Embedded
                 && !self.session.forward.is_remote;
             if is_sent_here && len as u64 > account::SMALL_WORK_BYTES {
-                let copies = if self.session.is_http() { HTTP_REPLY_COPIES } else { 1 };
+                let copies = if self.session.origin.is_http() { HTTP_REPLY_COPIES } else { 1 };
                 note_reply(self.session.client(), copies * len);
             }
             charge_client(self.server, self.session.client());
@@ -71,7 +71,7 @@ impl Batch<'_> {
         let forward = &self.session.forward;
         let may_stream = self.takes_streams && (!forward.is_remote || forward.takes_streams);
         self.session.may_stream = may_stream.then_some(entry.index);
-        let meter = if self.session.is_http() {
+        let meter = if self.session.origin.is_http() {
             grant_reply::<HTTP_REPLY_COPIES>
         } else {
             grant_reply::<1>
@@ -84,7 +84,7 @@ impl Batch<'_> {
             self.access.forget_clock();
             let mut invoked = self.invoke(entry, args, true, None);
             if invoked.0 == Err(Fault::Rerun(Rerun::Contended)) {
-                invoked = self.restart((entry, args), true, mark);
+                invoked = self.restart(entry, args, true, mark);
             }
             control = invoked.1;
             invoked.0

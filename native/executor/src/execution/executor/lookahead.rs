@@ -178,6 +178,6 @@ pub(super) fn note_command(
     max_keys: usize,
 ) {
     if let Ok(entry) = find(args) {
-        cold::note_command(access, keyspace, (entry, args), max_keys);
+        cold::note_command(access, keyspace, entry, args, max_keys);
     }
 }

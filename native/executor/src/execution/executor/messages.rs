@@ -11,7 +11,11 @@ use crate::node::session::Session;
 impl Server {
     /// Writes about [`MAX_REPLY_BYTES`] bytes of a client's pending messages to `out`, without the
     /// setup that commands need. `None` if the client has unfinished commands.
-    pub(super) fn deliver(&self, session: &Session, out: &mut Vec<u8>) -> Option<Progress> {
+    pub(super) fn deliver_messages(
+        &self,
+        session: &Session,
+        out: &mut Vec<u8>,
+    ) -> Option<Progress> {
         let waits = session.blocked().is_some() || session.resuming().is_some();
         if waits || session.forward.is_malformed || session.input.decoder.buffered() > 0 {
             return None;

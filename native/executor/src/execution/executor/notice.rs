@@ -7,6 +7,7 @@ use ferric_commands::table::{CommandEntry, Trait};
 
 use super::batch::Batch;
 use crate::base::clock::steady_ms;
+use crate::state::statistics::key_profile::Cost;
 use crate::state::statistics::monitors::{self, Origin};
 
 impl Batch<'_> {
@@ -16,7 +17,7 @@ impl Batch<'_> {
         let took = self.session.took(run);
         let tunables = self.server.config().tunables();
         let client = self.session.client();
-        self.server.node.observation.took(client, (entry, args), took, self.now_us, tunables);
+        self.server.node.observation.took(client, entry, args, took, self.now_us, tunables);
     }
 
     /// Records the sizes of a command and of its reply, which begins at `mark`.
@@ -29,8 +30,8 @@ impl Batch<'_> {
         mark: usize,
     ) {
         let (client, tunables) = (self.session.client(), self.server.config().tunables());
-        let cost = (run, self.reply.len().saturating_sub(mark));
-        self.server.node.observation.measured(client, (entry, args), cost, self.now_us, tunables);
+        let cost = Cost { time: run, bytes: self.reply.len().saturating_sub(mark) as u64 };
+        self.server.node.observation.measured(client, entry, args, cost, self.now_us, tunables);
     }
 
     /// Counts the keys of sampled commands while hot key tracking is active.
@@ -38,7 +39,7 @@ impl Batch<'_> {
     pub(super) fn sample(&self, entry: &CommandEntry, args: Args<'_>) {
         let hot_keys = &self.server.node.observation.hot_keys;
         if hot_keys.wants_sample() {
-            hot_keys.count(self.session.db(), (entry, args), steady_ms());
+            hot_keys.count(self.session.db(), entry, args, steady_ms());
         }
     }
 
@@ -49,7 +50,7 @@ impl Batch<'_> {
         let within = self.session.take_monitor_lines();
         let own = {
             let (client, db) = (self.session.client(), self.session.db());
-            monitors::line(Origin::Client(client), db, (entry, args), self.now_us)
+            monitors::line(Origin::Client(client), db, entry, args, self.now_us)
         };
         let limit = self.server.config().output_limits().pubsub();
         let (before, after) = if entry.is(Trait::RunsTransaction) {

@@ -47,7 +47,7 @@ impl Batch<'_> {
     #[cold]
     fn await_turns(&mut self, entry: &CommandEntry, args: Args<'_>) -> Option<Ran> {
         let (turns, session) = (&self.server.node.watches.turns, &*self.session);
-        if !turns.are_any_exclusive() || session.source.is_some() {
+        if !turns.are_any_exclusive() || session.origin.is_source() {
             return None;
         }
         let own = session.watching().and_then(Watch::ticket);
@@ -73,7 +73,7 @@ impl Batch<'_> {
     #[cold]
     pub(super) fn await_async_share(&mut self, entry: &CommandEntry, args: Args<'_>) -> bool {
         let is_overdue = self.session.stopped().is_some_and(|at| time::since(at) >= MAX_SHARE_WAIT);
-        let is_exempt = is_overdue || !self.leads || self.session.source.is_some();
+        let is_exempt = is_overdue || !self.leads || self.session.origin.is_source();
         if is_exempt || !self.is_subject_to_pause(entry, args) {
             return false;
         }
@@ -121,7 +121,7 @@ impl Batch<'_> {
     pub(super) fn follows_orphan(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
         let session = &*self.session;
         // These commands have reached another server first.
-        if session.forward.is_remote || session.source.is_some() {
+        if session.forward.is_remote || session.origin.is_source() {
             return false;
         }
         let mut keys = Footprint::default();

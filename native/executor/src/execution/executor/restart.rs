@@ -43,7 +43,8 @@ impl Batch<'_> {
     #[cold]
     pub(super) fn restart(
         &mut self,
-        (entry, args): (&'static CommandEntry, Args<'_>),
+        entry: &'static CommandEntry,
+        args: Args<'_>,
         long: bool,
         mark: usize,
     ) -> (Outcome, Option<Control>) {
@@ -63,7 +64,7 @@ impl Batch<'_> {
                 take_earlier_mail(self.server, self.session);
                 // One of those messages may have ended the registration for this very read.
                 if !is_broken("a read is not registered again") {
-                    self.server.track(self.session.client(), (entry, args), None);
+                    self.server.track(self.session.client(), entry, args, None);
                 }
             }
             if is_data_command(entry) && self.leads && restarts >= MAX_UNLOCKED_RESTARTS {

@@ -171,7 +171,7 @@ impl Batch<'_> {
     fn run_waiter(&mut self, waiter: &Waiter, name: &[u8]) -> Result<Vec<u8>, Fault> {
         let mut session = {
             let server = self.server;
-            Session::on_behalf_of((server.clients(), &server.node.blocked), waiter, name)
+            Session::on_behalf_of(server.clients(), &server.node.blocked, waiter, name)
         };
         let mut reply = Encoder::with_buffer(Vec::new(), waiter.protocol);
         reply.set_double_format(self.reply.double_format());

@@ -24,7 +24,8 @@ impl Server {
     pub(super) fn continue_streamed(
         &self,
         session: &mut Session,
-        (bytes, out): (&[u8], &mut Vec<u8>),
+        bytes: &[u8],
+        out: &mut Vec<u8>,
         long: bool,
         now_us: u64,
     ) -> Next {

@@ -38,7 +38,8 @@ pub(crate) fn admit_queued(
     server: &Server,
     session: &Session,
     multi: &Multi,
-    (entry, args): (&CommandEntry, Args<'_>),
+    entry: &CommandEntry,
+    args: Args<'_>,
 ) -> Result<(), Vec<u8>> {
     if !entry.is(Trait::Wraps) {
         let is_covered = is_marked(multi) && !entry.is(Trait::Immediate);

@@ -50,9 +50,10 @@ pub fn change(ctx: &mut Context<'_, '_>, change: LibraryChange<'_>) -> Outcome {
     if may_be_repeated(ctx) && before.reflects(&change) {
         return Ok(());
     }
-    let place = (ctx.caller.server.engine().reserved_space(), ctx.caller.server.shards());
+    let space = ctx.caller.server.engine().reserved_space();
+    let shards = ctx.caller.server.shards();
     let max_bytes = max_bytes(ctx);
-    stored::write(ctx.access, place, &before, &change, max_bytes)?;
+    stored::write(ctx.access, space, shards, &before, &change, max_bytes)?;
     if ctx.access.is_in_transaction() {
         let mut after = (*before).clone();
         after.apply(change, ctx.caller.server.node.scripts.shares().libraries());

@@ -12,8 +12,8 @@ use ferric_values::pattern::is_option;
 use crate::base::errors::OwnError;
 use crate::execution::nested::nested;
 use crate::node::context::{Args, Context, Fault, Invocation, Rerun};
+use crate::node::features::{Admission, WriteRequest};
 use crate::node::min_replicas;
-use crate::node::seams::{Admission, WriteRequest};
 use crate::state::acl::CallOrigin;
 use crate::state::refusal;
 use crate::state::scripts::shebang::Flags;
@@ -54,7 +54,8 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
     pub(super) fn new(
         ctx: &'h mut Context<'c, 'e>,
         keys: Args<'h>,
-        (flags, read_only): (Flags, bool),
+        flags: Flags,
+        read_only: bool,
         reply: &'h mut Encoder,
     ) -> Commands<'h, 'c, 'e> {
         Commands {
@@ -104,10 +105,9 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
         if self.is_full && entry.has(Flag::DenyOom) {
             return refuse(refusal::OUT_OF_MEMORY.as_bytes());
         }
-        if self.is_undecided && server.opening().limits_writes() {
+        if self.is_undecided && server.features().limit_writes() {
             let request = WriteRequest { args, access: self.ctx.access, events: None, long: false };
-            let admission =
-                (server.node.seams.admit_write)(server, self.ctx.caller.session, request);
+            let admission = server.features().admit_write(server, self.ctx.caller.session, request);
             if let Admission::Refuse(text) = admission {
                 return refuse(text.as_bytes());
             }
@@ -164,14 +164,14 @@ impl Host for Commands<'_, '_, '_> {
             // Register all declared keys, as Redis 7.0 does. Later versions register the keys
             // that the script reads.
             if !self.is_redis_7_0 || !entry.has(Flag::Readonly) {
-                server.track(session.client(), (entry, args), Some(events));
+                server.track(session.client(), entry, args, Some(events));
             } else if !self.is_registered {
                 server.register_all(session.client(), self.keys, events);
             }
             self.is_registered = entry.has(Flag::Readonly);
         } else if session.forward.tracks_scripts && session.forward.is_remote && !self.is_redis_7_0
         {
-            server.track_on_entry_node(session.id(), (entry, args), self.keys);
+            server.track_on_entry_node(session.id(), entry, args, self.keys);
         }
         self.reply.clear();
         self.reply.set_protocol(protocol);

@@ -196,7 +196,7 @@ fn interpret(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Faul
         reply.set_meter(Some(memory::grant_result));
         inner.set_meter(Some(memory::grant_reply::<1>));
     }
-    let mut commands = Commands::new(ctx, call.keys, (code.flags(), call.read_only), inner);
+    let mut commands = Commands::new(ctx, call.keys, code.flags(), call.read_only, inner);
     let end = interpreter.run(&chunk, &run, &mut commands, reply);
     let Commands { fault, log, .. } = commands;
     if long {

@@ -138,12 +138,13 @@ fn replace_libraries(server: &Server, own: &Libraries, texts: &[u8]) -> Result<(
     let loaded = server.node.scripts.load_accepted(&decoded);
     let libraries = loaded.map_err(|line| failed(String::from_utf8_lossy(&line).into()))?;
     let change = LibraryChange::Add { libraries, replace: true, clear: true };
-    let place = (server.engine().reserved_space(), server.shards());
+    let space = server.engine().reserved_space();
+    let shards = server.shards();
     let written = server.with_access(|access| {
         if server.node.scripts.current_libraries().version() != own.version() {
             return Ok(None);
         }
-        stored::write(access, place, own, &change, MAX_LIBRARY_BYTES)?;
+        stored::write(access, space, shards, own, &change, MAX_LIBRARY_BYTES)?;
         Ok(Some(access.depends_on()))
     });
     if let Some(position) = written.map_err(|fault| failed(explain(fault)))? {

@@ -133,8 +133,7 @@ impl Server {
     /// Sets up a new session for the port that it has connected to.
     pub(crate) fn choose_service(&self, session: &mut Session) {
         session.service = self.node.discovery.service_of(session.peer());
-        session.handlers =
-            session.service.is_sentinel().then_some(self.node.seams.sentinel_handlers);
+        session.handlers = session.service.is_sentinel().then_some(self.node.handlers.sentinel);
         session.client().is_cluster_mode.store(session.service == Service::Cluster, Relaxed);
         session.client().is_sentinel.store(session.service.is_sentinel(), Relaxed);
         // A Sentinel client that connects to a replica wants to read there, but sends no READONLY.

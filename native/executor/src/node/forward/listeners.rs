@@ -29,7 +29,7 @@ pub fn receive_in_order(server: &Server, link: u64, arrival: Arrival<'_>) {
         // The subscriptions to a shard channel end only some time after its slot has left.
         let has_left = || post.shard && server.groups().is_foreign_slot(slot_of(post.channel));
         let is_heard_elsewhere = is_foreign && (post.is_event || has_left());
-        server.pubsub().publish_here((post, is_heard_elsewhere), hold, limit, || now_ms);
+        server.pubsub().publish_here(post, is_heard_elsewhere, hold, limit, || now_ms);
     });
     if awaited != 0 {
         server.release_messages_at(awaited);

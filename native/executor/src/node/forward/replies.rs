@@ -95,7 +95,8 @@ impl Server {
             note_answered(
                 self,
                 session,
-                (left, recovered),
+                left,
+                recovered,
                 Duration::from_nanos(took_ns),
                 replies.len(),
             );
@@ -182,7 +183,7 @@ fn resume_scattered(
     }
     let Some(mut scatter) = session.forward.round.scatter.take() else { return Resumed::Ready };
     let start = out.len();
-    let stage = scatter.advance((server, session), out);
+    let stage = scatter.advance(server, session, out);
     if out.len() > start {
         session.client().relayed_bytes.store(0, Relaxed);
     }
@@ -212,7 +213,7 @@ fn repeat_invalidations(server: &Server, session: &mut Session, end: usize) {
         for command in first..end {
             let entry = round.commands[command].0;
             with_first(round.bytes_of(command), |it| {
-                invalidations.repeat(client, (entry, it), sending)
+                invalidations.repeat(client, entry, it, sending)
             });
         }
     }
@@ -233,7 +234,8 @@ fn interleave(server: &Server, session: &mut Session, replies: &[u8], out: &mut 
 fn note_answered(
     server: &Server,
     session: &mut Session,
-    (left, recovered): (usize, usize),
+    left: usize,
+    recovered: usize,
     took: Duration,
     bytes_out: usize,
 ) {
@@ -260,7 +262,7 @@ fn note_answered(
         if is_slow || tunables.latency_threshold.get() > 0 {
             with_first(&round.bytes[start..end], |args| {
                 let (client, now_us) = (session.client(), wall_clock_us());
-                server.node.observation.took(client, (entry, args), each, now_us, tunables);
+                server.node.observation.took(client, entry, args, each, now_us, tunables);
             });
         }
         start = end;

@@ -209,12 +209,7 @@ impl Router {
     }
 
     /// Records a peer's status. Returns true if it has changed.
-    pub fn note_status(
-        &self,
-        link: &Arc<Link>,
-        role: Role,
-        (leadership, cluster): (u64, u64),
-    ) -> bool {
+    pub fn note_status(&self, link: &Arc<Link>, role: Role, leadership: u64, cluster: u64) -> bool {
         let (mut state, leads) = (self.state.lock(), role == Role::Leads);
         state.note_role(role, leadership);
         let Some(at) = state.position(link) else { return false };

@@ -24,6 +24,7 @@ use super::round::{Purpose, Round, each_reply, with_first};
 use super::slot::Update;
 use super::streams::Stream;
 use crate::base::clock::steady_ms;
+use crate::node::features::CommandParts;
 use crate::node::server::Server;
 use crate::node::session::Session;
 use crate::state::forward::wire::Stage;
@@ -68,8 +69,9 @@ impl Scatter {
             Scatter { outcomes: outcomes.collect(), unsent, legs: Vec::new(), relay: None };
         if let [(entry, _)] = round.commands[..]
             && entry.spread == Spread::Shared(Merge::Custom)
-            && let Some((relay, errand)) =
-                with_first(&round.bytes, |it| (server.node.seams.begin_relay)(entry, it))
+            && let Some((relay, errand)) = with_first(&round.bytes, |it| {
+                server.features().iter().find_map(|feature| feature.begin_relay(entry, it))
+            })
         {
             scatter.relay = Some(relay);
             scatter.send_instead(vec![errand]);
@@ -90,7 +92,8 @@ impl Scatter {
         let merge = || {
             let (entry, mut out) = (round.commands[0].0, Vec::new());
             with_first(&round.bytes, |args| {
-                (server.node.seams.merge)(server, (entry, args), &parts, protocol, &mut out);
+                let parts = CommandParts { entry, args, parts: &parts, protocol };
+                server.features().merge(server, &parts, &mut out);
             });
             out
         };
@@ -193,7 +196,8 @@ impl Scatter {
                 Some(Spread::Shared(Merge::Custom)) => {
                     let entry = round.commands[round.answered].0;
                     with_first(round.bytes_of(round.answered), |args| {
-                        (server.node.seams.merge)(server, (entry, args), &parts, protocol, out);
+                        let parts = CommandParts { entry, args, parts: &parts, protocol };
+                        server.features().merge(server, &parts, out);
                     });
                 }
                 Some(Spread::Scattered(how) | Spread::All(how) | Spread::Shared(how)) => {
@@ -228,7 +232,8 @@ impl Scatter {
     /// which the round ends, or `None` if the session has to wait.
     pub(super) fn advance(
         &mut self,
-        (server, session): (&Server, &mut Session),
+        server: &Server,
+        session: &mut Session,
         out: &mut Vec<u8>,
     ) -> Option<Stage> {
         let received = self.receive(server, session);

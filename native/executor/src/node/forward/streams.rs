@@ -225,8 +225,8 @@ impl Session {
             self.forward.round.scatter = Some(scatter);
         } else if let Some(mut stream) = self.forward.stream.take() {
             self.forward.change_lane(&mut stream);
-            let commands = (&self.forward.round.bytes[..], self.forward.epoch);
-            self.run_on(server, &mut stream, commands, (wakes, takes_streams));
+            let Forward { round, epoch, .. } = &self.forward;
+            self.run_on(server, &mut stream, &round.bytes, *epoch, wakes, takes_streams);
             self.forward.stream = Some(stream);
         }
     }
@@ -236,8 +236,10 @@ impl Session {
         &self,
         server: &Server,
         stream: &mut Stream,
-        (commands, epoch): (&[u8], u64),
-        (wakes, takes_streams): (bool, bool),
+        commands: &[u8],
+        epoch: u64,
+        wakes: bool,
+        takes_streams: bool,
     ) {
         self.mirror(server, stream);
         let round = &self.forward.round;
@@ -318,7 +320,7 @@ impl Session {
             no_touch: self.no_touch(),
             is_replaying: self.is_replaying(),
             debugs_scripts: self.debugs_scripts,
-            max_exec_reply: self.max_exec_reply as u64,
+            max_exec_reply: self.origin.max_exec_reply() as u64,
         });
     }
 }

@@ -168,7 +168,7 @@ impl Server {
 
     /// How many other groups have no leader that responds to this node, and how many slots belong
     /// to them or to no known group.
-    pub(crate) fn unreachable_groups(&self) -> (usize, usize) {
+    pub fn unreachable_groups(&self) -> (usize, usize) {
         let routes = self.groups().routes.load();
         if routes.map.groups().is_empty() || !self.forwards() {
             return (0, 0);

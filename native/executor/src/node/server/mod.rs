@@ -16,32 +16,26 @@ use ferric_runtime::time;
 use crate::base::clock::wall_clock_us;
 use crate::base::listeners::Listeners;
 use crate::node::catalog;
-use crate::node::context::HandlerTable;
+use crate::node::context::{HandlerTable, HandlerTables};
 use crate::node::discovery::Discovery;
+use crate::node::features::Features;
 use crate::node::forward::router::Router;
 use crate::node::gate::Gates;
 use crate::node::observer::KeyspaceObserver;
 use crate::node::once::count::IdCount;
 use crate::node::opening::{Opening, Openings};
 use crate::node::release::Release;
-use crate::node::seams::Seams;
 use crate::node::session::Session;
 use crate::state::acl::{Acl, CommandSet, File};
-use crate::state::archive::Archiving;
 use crate::state::audit::Audit;
 use crate::state::blocked::Blocked;
 use crate::state::clients::Clients;
 use crate::state::clients::pause::Pause;
 use crate::state::config::Config;
-use crate::state::erasure::Requests;
-use crate::state::export::{Saving, Slots};
-use crate::state::feed::Feed;
 use crate::state::forward::mesh::Mesh;
 use crate::state::groups::Groups;
 use crate::state::job_status::JobStatus;
 use crate::state::pubsub::PubSub;
-use crate::state::replicaof;
-use crate::state::replicas::Replicas;
 use crate::state::scripts::Scripts;
 use crate::state::statistics::Stats;
 use crate::state::statistics::observation::Observation;
@@ -56,8 +50,9 @@ pub(crate) const LONG_SLICE: Duration = Duration::from_millis(50);
 /// An open store with its server state. Shared by all sessions.
 pub struct Server {
     pub node: Arc<Node>,
-    engine: Arc<Engine>,
+    /// Before the engine, so that the features end their work before it is dropped.
     opening: Opening,
+    engine: Arc<Engine>,
     field_expiry: Arc<FieldExpiry>,
     pub(crate) once_ids: IdCount,
     shards: u16,
@@ -70,10 +65,9 @@ pub struct Server {
 /// The state that outlives the engine when a cluster node reopens its store; see
 /// [`crate::node::opening`].
 pub struct Node {
-    pub seams: Seams,
+    pub handlers: HandlerTables,
     pub observer: KeyspaceObserver,
     pub openings: Openings,
-    archiving: Option<Archiving>,
     pub router: Router,
     pub mesh: Arc<Mesh>,
     pub watches: Arc<Watches>,
@@ -92,19 +86,14 @@ pub struct Node {
     pub(crate) release: Release,
     pub gates: Gates,
     pub scripts: Scripts,
-    pub migration: Arc<replicaof::State>,
     pub uncommitted: Arc<Uncommitted>,
     version: String,
     run_id: String,
     /// The largest `used_memory` that has been seen, in bytes. It is sampled once a second.
     pub(crate) memory_peak: AtomicU64,
-    pub export_slots: Slots,
-    pub replicas: Replicas,
-    pub saving: Saving,
     /// The runs of BGSAVE and of BGREWRITEAOF.
     pub saves: JobStatus,
     pub rewrites: JobStatus,
-    pub erasures: Arc<Requests>,
     pub started: Instant,
     started_us: u64,
     random: HashKeys,
@@ -115,17 +104,16 @@ impl Node {
         observer: KeyspaceObserver,
         acl: Arc<Acl>,
         disabled: Option<CommandSet>,
-        (settings, startup): (File, File),
-        archiving: Option<Archiving>,
-        seams: Seams,
+        settings: File,
+        startup: File,
+        handlers: HandlerTables,
     ) -> Node {
         let KeyspaceObserver { config, watches, blocked, mesh, gates, pause, .. } =
             observer.clone();
         Node {
-            seams,
+            handlers,
             observer,
             openings: Openings::default(),
-            archiving,
             router: Router::default(),
             discovery: Discovery::new(config.options()),
             version: config.options().version.clone(),
@@ -144,16 +132,11 @@ impl Node {
             listeners: Listeners::default(),
             pause,
             release: Release::default(),
-            migration: Arc::default(),
             gates,
             run_id: random_hex(),
             memory_peak: AtomicU64::new(0),
-            export_slots: Default::default(),
-            replicas: Replicas::default(),
-            saving: Saving::default(),
             saves: JobStatus::default(),
             rewrites: JobStatus::default(),
-            erasures: Arc::default(),
             started: time::now(),
             started_us: wall_clock_us(),
             random: HashKeys::default(),
@@ -195,11 +178,12 @@ impl Server {
     /// The handlers that a session's commands run.
     #[inline]
     pub(crate) fn handlers(&self, session: &Session) -> HandlerTable {
-        session.handlers.unwrap_or(self.node.seams.handlers)
+        session.handlers.unwrap_or(self.node.handlers.ordinary)
     }
 
-    pub fn archiving(&self) -> Option<&Archiving> {
-        self.node.archiving.as_ref()
+    #[inline]
+    pub fn features(&self) -> &Features {
+        &self.opening.features
     }
 
     /// What this node knows of the cluster's groups.
@@ -309,10 +293,6 @@ impl Server {
     /// The start time as Unix time in microseconds.
     pub fn started_us(&self) -> u64 {
         self.node.started_us
-    }
-
-    pub fn feed(&self) -> &Arc<Feed> {
-        &self.node.observer.feed
     }
 
     /// This node's name. Empty on a single server.

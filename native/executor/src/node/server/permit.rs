@@ -5,6 +5,7 @@ use ferric_commands::table::{CommandEntry, Flag, Trait, lookup, named_by};
 
 use super::Server;
 use crate::node::session::Session;
+use crate::state::acl;
 use crate::state::acl::{CallOrigin, DatabaseScope, User};
 use crate::state::refusal;
 
@@ -53,8 +54,7 @@ impl Server {
             self.node.acl.check(
                 account,
                 session.client(),
-                (entry, args),
-                scope,
+                acl::Request { entry, args, scope: scope },
                 origin,
                 version,
             )?;
@@ -96,5 +96,5 @@ impl Server {
 
 /// Whether a write is refused while the store is read-only.
 pub fn refuses(session: &Session, entry: &CommandEntry) -> bool {
-    session.source.is_none() && !entry.is(Trait::ManagesStore)
+    !session.origin.is_source() && !entry.is(Trait::ManagesStore)
 }

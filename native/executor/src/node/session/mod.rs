@@ -2,6 +2,7 @@
 
 pub mod freshness;
 mod messages;
+pub mod origin;
 mod running;
 pub mod streaming;
 mod transaction;
@@ -14,22 +15,21 @@ use std::sync::atomic::Ordering::Relaxed;
 use ferric_engine::ExpiryHold;
 use ferric_resp::{ArgSlices, Decoder, Protocol};
 
+use crate::base::progress::Next;
 use crate::base::seeds::Seeds;
 use crate::node::buffers::CHARGE_STEP_BYTES;
 use crate::node::catalog::changes::Undo;
 use crate::node::context::HandlerTable;
 use crate::node::discovery::Service;
 use crate::node::forward::round::Forward;
-use crate::node::seams::OutputSource;
+use crate::node::server::Server;
 use crate::state::acl::Acl;
 use crate::state::acl::account::Account;
 use crate::state::audit::Pending;
 use crate::state::blocked::{Blocked, Ready, Waiter};
 use crate::state::clients::orphans::Orphan;
 use crate::state::clients::{Client, Clients, Credential, Identity, Peer, Transport};
-use crate::state::export::ExportState;
 use crate::state::pubsub::Subscriptions;
-use crate::state::replicaof::SourceSession;
 use crate::state::scripts::Libraries;
 use crate::state::statistics::monitors::MonitorGuard;
 use crate::state::tracking::TrackingGuard;
@@ -37,11 +37,15 @@ use crate::state::transactions::Multi;
 use crate::state::transactions::previews::Previews;
 use crate::state::transactions::watches::Watch;
 use freshness::Freshness;
+use origin::{Extensions, Origin};
 use running::Running;
 use streaming::StreamedReply;
 
 /// Size from which an unauthenticated client's partial command counts as large, in bytes.
 const LARGE_UNAUTHENTICATED_BYTES: usize = 16 << 10;
+
+/// Appends the next part of a connection's output, given its new input.
+pub type OutputSource = fn(&Server, &mut Session, &[u8], &mut Vec<u8>) -> Next;
 
 /// Whether replies are sent (CLIENT REPLY).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -76,8 +80,7 @@ pub struct Session {
     pub own_thread: bool,
     /// See [`Session::set_runs_ahead`].
     pub(crate) runs_ahead: bool,
-    /// See [`Session::set_http`].
-    pub max_exec_reply: usize,
+    pub origin: Origin,
     pub(crate) seeds: Seeds,
     /// The state of the running command.
     pub running: Running,
@@ -115,8 +118,6 @@ pub struct Session {
     changed_key: Option<Box<[u8]>>,
     /// The client replays a log; see `commands/replay`.
     pub replay: Option<ExpiryHold>,
-    /// Set if the session applies a migration's commands; see `features::replicaof`.
-    pub source: Option<Box<SourceSession>>,
     /// Replaces the server's handlers.
     pub handlers: Option<HandlerTable>,
     /// If set, it writes all further output, and no more commands run.
@@ -128,7 +129,8 @@ pub struct Session {
     pub service: Service,
     /// The group that FERRICSTORE.GROUP USE has chosen.
     pub group: Option<ferric_sharding::GroupId>,
-    pub exporting: ExportState,
+    /// What features keep for this client.
+    pub extensions: Extensions,
     /// The index of the command that may stream its reply, while its handler runs. The commands
     /// that a script or transaction runs have other indices.
     pub(crate) may_stream: Option<usize>,
@@ -170,7 +172,7 @@ impl Session {
             closing: false,
             own_thread: false,
             runs_ahead: false,
-            max_exec_reply: usize::MAX,
+            origin: Origin::Client,
             seeds: Seeds(random),
             running: Running::default(),
             fetched: Default::default(),
@@ -192,13 +194,12 @@ impl Session {
             rights: 0,
             changed_key: None,
             replay: None,
-            source: None,
             handlers: None,
             debugs_scripts: false,
             unprepared_thread: None,
             service: Default::default(),
             group: None,
-            exporting: Default::default(),
+            extensions: Extensions::default(),
             output_source: None,
             may_stream: None,
             streamed: None,
@@ -224,13 +225,8 @@ impl Session {
     /// Marks the session of an HTTP connection. `timeout` does not end it, because HTTP has its own
     /// keep-alive timeout, and a transaction is rolled back if its replies exceed `max_exec_reply`.
     pub fn set_http(&mut self, max_exec_reply: usize) {
-        self.max_exec_reply = max_exec_reply;
+        self.origin = Origin::Http { max_exec_reply };
         self.client.no_timeout.store(true, Relaxed);
-    }
-
-    /// See [`Session::set_http`]. Of a forwarded client, the leader is told only that limit.
-    pub fn is_http(&self) -> bool {
-        self.max_exec_reply != usize::MAX
     }
 
     /// The client's id, unique and increasing, from 1.

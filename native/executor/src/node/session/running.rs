@@ -7,6 +7,7 @@ use ferric_engine::{Engine, SlowWrite};
 use ferric_runtime::time;
 
 use super::Session;
+use super::origin::Extensions;
 use crate::base::control::Control;
 use crate::base::job::{Job, Waker};
 use crate::base::progress::Next;
@@ -16,9 +17,7 @@ use crate::node::forward::round::Answer;
 use crate::node::groups::place::SlotRule;
 use crate::node::once;
 use crate::state::clients::pause::Turn;
-use crate::state::export::queue::Transfer;
-use crate::state::feed::Fetch;
-use crate::state::migrate::Migration;
+use crate::state::migrate::SentKeys;
 use crate::state::pubsub::order::Freeze;
 
 /// An attempt to write that takes this long is slow. The engine waits a second for the next one.
@@ -38,12 +37,10 @@ pub struct Running {
     begun_us: Option<u64>,
     /// The job that the command has started and waits for.
     job: Option<Job>,
-    /// The frames that the change feed has asked the archive for.
-    pub fetch: Option<Fetch>,
+    /// What a feature's command waits for.
+    pub extensions: Extensions,
     /// The keys that MIGRATE has sent away.
-    pub sent_keys: Option<Box<Migration>>,
-    /// The export to a file that the command waits for.
-    pub export: Option<Transfer>,
+    pub sent_keys: Option<Box<SentKeys>>,
     /// So far, the command has used only `async-databases`.
     pub is_async: bool,
     /// Set by ONCE around a blocking command.

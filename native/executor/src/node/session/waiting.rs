@@ -18,7 +18,8 @@ impl Session {
     /// A session that runs a blocked client's command on its behalf, after the key `changed` has
     /// changed.
     pub(crate) fn on_behalf_of(
-        (clients, waiters): (&Arc<Clients>, &Arc<Blocked>),
+        clients: &Arc<Clients>,
+        waiters: &Arc<Blocked>,
         waiter: &Waiter,
         changed: &[u8],
     ) -> Session {

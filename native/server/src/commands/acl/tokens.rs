@@ -1,4 +1,4 @@
-//! `FERRICSTORE.TOKEN`; see [`crate::features::tokens`].
+//! `FERRICSTORE.TOKEN`; see [`crate::services::tokens`].
 
 use std::collections::BTreeMap;
 
@@ -9,11 +9,11 @@ use ferric_engine::Op;
 use ferric_values::pattern::is_option;
 use ferric_values::string;
 
-use crate::features::tokens::{Record, holder};
 use crate::node::catalog::changes::await_commit;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::node::disconnect::disconnect;
 use crate::node::fence;
+use crate::services::tokens::{Record, holder};
 use crate::state::acl::tokens::{
     KEY_PREFIX, PREFIX, RANDOM_BYTES, id_of_key, is_id, is_token, key_of,
 };
@@ -161,7 +161,7 @@ fn stored(ctx: &mut Context<'_, '_>) -> Result<BTreeMap<Vec<u8>, u64>, Fault> {
 mod tests {
     use crate::base::clock::wall_clock_us;
     use crate::base::options::ServerOptions;
-    use crate::features::tokens::review::review;
+    use crate::services::tokens::review::review;
     use crate::testing::{Fixture, local_peer};
 
     const USER: &str = "ACL SETUSER shop on >word +acl|whoami";

@@ -7,8 +7,9 @@ use ferric_runtime::random::HashSet;
 use ferric_values::pattern::{self, is_option};
 
 use crate::base::clock::steady_ms;
-use crate::commands::replicaof::store_login;
-use crate::features::replicas::consent;
+use crate::features::replication::Replication;
+use crate::features::replication::commands::follow::store_login;
+use crate::features::replication::replicas::consent;
 use crate::node::catalog::changes as catalog;
 use crate::node::catalog::has_catalog;
 use crate::node::context::{
@@ -123,7 +124,7 @@ fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     store_login(ctx, &pairs)?;
     catalog::set_parameters(ctx, &pairs)?;
     if pairs.iter().any(|(name, _)| is_option(name, "serve-replicas")) {
-        server.node.replicas.forget_gone();
+        Replication::of(server).replicas.forget_gone();
         if config.tunables().serves_replicas() && server.serves() {
             consent::give(server, ctx.access)?;
         }

@@ -6,7 +6,7 @@ use ferric_commands::idle_times::Part;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
-use crate::commands::search;
+use crate::features::search;
 use crate::node::context::{Args, Caller, Context, Fault, Handlers, Outcome};
 
 /// The command handlers.
@@ -73,7 +73,7 @@ fn flush(ctx: &mut Context<'_, '_>, args: Args<'_>, databases: &[u16]) -> Outcom
         [mode] if is_option(mode, "async") || is_option(mode, "sync") => {}
         _ => return Err(Fault::error("ERR syntax error")),
     }
-    search::indexes::flush(ctx, databases)?;
+    search::commands::indexes::flush(ctx, databases)?;
     ctx.events.note_rearranged();
     ctx.reply.ok();
     Ok(())

@@ -17,14 +17,16 @@ use super::persistence::{changes_since_save, last_save_s};
 use crate::base::clock::steady_ms;
 use crate::base::platform::{Os, Platform};
 use crate::commands::discovery::roles;
+use crate::features::METRICS;
 use crate::features::archive::archive_info;
+use crate::features::replication::Replication;
 use crate::node::context::{
     Args, Context, Handlers, Outcome, await_engine_stats, engine_stats, external_counters,
 };
 use crate::node::discovery::Service;
 use crate::node::memory_use::MemoryUse;
-use crate::node::metrics::{METRICS, Reader, Sources};
 use crate::node::min_replicas::good_replicas;
+use crate::services::metrics::{Reader, Sources};
 use crate::state::clients::pause::Scope;
 use crate::state::pubsub::Topic;
 
@@ -310,7 +312,7 @@ fn stats(text: &mut Lines, ctx: &mut Context<'_, '_>, shared: &Shared) {
 
 fn replication(text: &mut Lines, ctx: &mut Context<'_, '_>, _: &Shared) {
     let master = roles::master_of(ctx);
-    let source = crate::features::replicaof::as_replica(ctx);
+    let source = crate::features::replication::source::as_replica(ctx);
     text.field("role", if master.is_some() || source.is_some() { "slave" } else { "master" });
     if let Some(source) = &source {
         source.write_info(|name, value| text.field(name, value));
@@ -334,10 +336,14 @@ fn replication(text: &mut Lines, ctx: &mut Context<'_, '_>, _: &Shared) {
         ));
     }
     // Not as `slave0`, where clients look for servers to read from.
-    let served = ctx.caller.server.node.replicas.describe(ctx.caller.server.engine().written());
+    let served =
+        Replication::of(ctx.caller.server).replicas.describe(ctx.caller.server.engine().written());
     if ctx.caller.server.config().tunables().serves_replicas() {
         text.field("served_replicas", served.len());
-        text.field("absent_replicas", ctx.caller.server.node.replicas.absent().join(" "));
+        text.field(
+            "absent_replicas",
+            Replication::of(ctx.caller.server).replicas.absent().join(" "),
+        );
     }
     for (n, line) in served.iter().enumerate() {
         text.line(format_args!("served_replica{n}:{line}"));
@@ -487,7 +493,7 @@ fn ferricstore(text: &mut Lines, ctx: &mut Context<'_, '_>, shared: &Shared) {
     text.field("merge_state", stats.merge_state);
     text.field("recovery", stats.recovery);
     let sources = Sources { server: ctx.caller.server, stats, memory: shared.memory(ctx) };
-    for metric in METRICS {
+    for metric in METRICS.iter() {
         let Some(name) = metric.info else { continue };
         match metric.reader {
             Reader::Integer(read) => text.field(name, read(&sources)),

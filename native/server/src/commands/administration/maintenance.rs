@@ -11,7 +11,7 @@ use ferric_sharding::Phase;
 use ferric_values::pattern::is_option;
 
 use crate::base::clock::steady_ms;
-use crate::commands::export::refuse_partial_copy;
+use crate::features::replication::commands::sync::refuse_partial_copy;
 use crate::node::catalog::has_catalog;
 use crate::node::catalog::node::catalog_files;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, engine_stats};

@@ -7,6 +7,7 @@ use ferric_commands::stored::paged_bytes;
 use ferric_engine::account::Purpose;
 use ferric_values::pattern::is_option;
 
+use crate::features::search::Search;
 use crate::node::context::{
     Args, Context, Fault, Handlers, Outcome, await_engine_stats, engine_stats,
 };
@@ -128,7 +129,7 @@ fn stats(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         ("budget.decoding", charged(Purpose::Decoding)),
         ("budget.compaction", charged(Purpose::Compaction)),
         ("budget.background", Number(memory.background)),
-        ("budget.search", Number(ctx.caller.server.search().memory().bytes())),
+        ("budget.search", Number(Search::of(ctx.caller.server).memory().bytes())),
         ("budget.transactions", charged(Purpose::Writes)),
         ("budget.replies", charged(Purpose::Replies)),
         ("budget.results", charged(Purpose::Copies)),

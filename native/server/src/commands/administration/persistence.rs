@@ -8,7 +8,9 @@ use ferric_values::pattern::is_option;
 
 use crate::base::control::Control;
 use crate::features::archive::request_archive_snapshot;
-use crate::features::export::save::{start_save, unsaved_changes};
+use crate::features::erasure::Requests;
+use crate::features::replication::Replication;
+use crate::features::replication::export::save::{start_save, unsaved_changes};
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 
 pub(crate) const HANDLERS: Handlers = &[
@@ -110,14 +112,14 @@ fn bgsave(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// A rewrite of Redis's append-only file leaves no deleted data, so its equivalent is an erasure.
 fn bgrewriteaof(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let node = &ctx.caller.server.node;
-    let mut queued = node.erasures.rewrites.lock();
+    let erasures = Requests::of(ctx.caller.server);
+    let mut queued = erasures.rewrites.lock();
     if queued.len() >= MAX_QUEUED_REWRITES {
         return Err(Fault::error("ERR Background append only file rewriting already in progress"));
     }
-    queued.push(node.rewrites.start());
+    queued.push(ctx.caller.server.node.rewrites.start());
     drop(queued);
-    node.erasures.wake();
+    erasures.wake();
     refuse_stale(ctx.caller.server.config().redis_files().append_only_warning())?;
     ctx.reply.simple(if ctx.access.is_in_transaction() {
         "Background append only file rewriting scheduled"
@@ -145,7 +147,7 @@ pub(super) fn last_save_s(ctx: &Context<'_, '_>) -> u64 {
     let server = ctx.caller.server;
     let files = server.config().redis_files();
     let known = if files.written().is_some() {
-        server.node.saving.history.lock().last_good.map(|it| it.unix_s)
+        Replication::of(server).saving.history.lock().last_good.map(|it| it.unix_s)
     } else if let Some(path) = files.stale_snapshot() {
         let modified = path.metadata().and_then(|it| it.modified()).ok();
         modified.and_then(|it| it.duration_since(UNIX_EPOCH).ok()).map(|it| it.as_secs())

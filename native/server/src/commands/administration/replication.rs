@@ -8,8 +8,8 @@ pub(crate) const HANDLERS: Handlers = &[("failover", failover), ("role", role)];
 
 /// A single server is a master without replicas.
 fn role(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let source =
-        crate::features::replicaof::as_replica(ctx).map(|it| (it.role(), it.port, it.host));
+    let source = crate::features::replication::source::as_replica(ctx)
+        .map(|it| (it.role(), it.port, it.host));
     let leader = crate::commands::discovery::roles::master_of(ctx).map(|it| {
         let state = if it.is_up { "connected" } else { "connect" };
         ((state, ctx.caller.server.replication_offset() as i64), it.port, it.host)

@@ -13,11 +13,11 @@ use crate::base::clock::steady_ms;
 use crate::base::control::Control;
 use crate::commands::administration::module::put_modules;
 use crate::commands::discovery::roles;
-use crate::features::tokens::holder;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::discovery::Service;
 use crate::node::forward::login::{has_current_users, unverified_login};
 use crate::node::session::protocol_number;
+use crate::services::tokens::holder;
 use crate::state::acl::tokens;
 use crate::state::acl::{Account, CallOrigin, DEFAULT};
 use crate::state::audit::{Record, UNKNOWN_USER};
@@ -103,12 +103,12 @@ fn authenticate(
         let origin =
             if ctx.access.is_in_transaction() { CallOrigin::Multi } else { CallOrigin::Top };
         // HTTP takes what precedes a colon for a name, also in a password that is given alone.
-        let is_name = !ctx.caller.session.is_http() || acl.find(user).is_some();
+        let is_name = !ctx.caller.session.origin.is_http() || acl.find(user).is_some();
         let user = if is_name { user } else { UNKNOWN_USER };
         acl.note("auth", origin, command, user, ctx.caller.session.client());
         return Err(WRONG_PASSWORD);
     };
-    let is_per_request = ctx.caller.session.is_http();
+    let is_per_request = ctx.caller.session.origin.is_http();
     let password = match token {
         Some(_) => tied,
         None if is_per_request => account.user().accepted_password(password),
@@ -228,8 +228,8 @@ fn introduce(ctx: &mut Context<'_, '_>) {
     let protocol = i64::from(protocol_number(ctx.caller.session.protocol()));
     let id = i64::try_from(ctx.caller.session.id()).unwrap_or(i64::MAX);
     let service = ctx.caller.session.service;
-    let is_replica =
-        roles::master_of(ctx).is_some() || crate::features::replicaof::as_replica(ctx).is_some();
+    let is_replica = roles::master_of(ctx).is_some()
+        || crate::features::replication::source::as_replica(ctx).is_some();
     let role = if is_replica { "replica" } else { "master" };
     let zone = ctx.caller.server.config().zone();
     let reply = &mut *ctx.reply;

@@ -189,7 +189,7 @@ fn sentinel(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             let sentinels = other_sentinels(&topology);
             reply.array(sentinels.len());
             for node in sentinels {
-                put_node(reply, node, (&node.id, "sentinel", node.announced.sentinel_port), &[]);
+                put_node(reply, node, &node.id, "sentinel", node.announced.sentinel_port, &[]);
             }
         }
         ("ckquorum", 3) => {
@@ -239,7 +239,7 @@ fn put_master(reply: &mut Encoder, topology: &Topology, name: &str) {
         ("num-other-sentinels", other_sentinels(topology).len().to_string()),
         ("quorum", quorum(topology).to_string()),
     ];
-    put_node(reply, &topology.master, (name, "master", topology.master.announced.port), &fields);
+    put_node(reply, &topology.master, name, "master", topology.master.announced.port, &fields);
 }
 
 fn put_replica(reply: &mut Encoder, topology: &Topology, node: &Node, offset: u64) {
@@ -253,13 +253,15 @@ fn put_replica(reply: &mut Encoder, topology: &Topology, node: &Node, offset: u6
         ("slave-repl-offset", offset.to_string()),
     ];
     let name = format!("{}:{}", node.announced.host, node.announced.port);
-    put_node(reply, node, (&name, "slave", node.announced.port), &fields);
+    put_node(reply, node, &name, "slave", node.announced.port, &fields);
 }
 
 fn put_node(
     reply: &mut Encoder,
     node: &Node,
-    (name, role, port): (&str, &str, u16),
+    name: &str,
+    role: &str,
+    port: u16,
     more: &[(&str, String)],
 ) {
     let flags = if node.is_up { role.to_owned() } else { format!("s_down,{role},disconnected") };

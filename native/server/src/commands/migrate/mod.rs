@@ -26,7 +26,7 @@ use ferric_values::pattern::is_option;
 use crate::base::job::{Done, Job};
 use crate::execution::memory;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
-use crate::state::migrate::{Answers, Migration};
+use crate::state::migrate::{Answers, SentKeys};
 use crate::state::transactions::watches::Watch;
 use exchange::{Request, exchange};
 
@@ -102,7 +102,7 @@ pub(super) fn migrate(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     match ctx.caller.session.running.sent_keys.take() {
         None => send(ctx, &options, None),
-        Some(migration) => match finish(ctx, &options, &migration) {
+        Some(in_flight) => match finish(ctx, &options, &in_flight) {
             // The command will be rerun, so keep its state.
             Err(
                 fault @ (Fault::Rerun(Rerun::Long)
@@ -110,10 +110,10 @@ pub(super) fn migrate(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
                 | Fault::Rerun(Rerun::Cold)
                 | Fault::Rerun(Rerun::Busy)),
             ) => {
-                ctx.caller.session.running.sent_keys = Some(migration);
+                ctx.caller.session.running.sent_keys = Some(in_flight);
                 Err(fault)
             }
-            Ok(false) => send(ctx, &options, Some(&migration)),
+            Ok(false) => send(ctx, &options, Some(&in_flight)),
             Ok(true) => Ok(()),
             Err(fault) => Err(fault),
         },
@@ -121,14 +121,14 @@ pub(super) fn migrate(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// Sends the keys that exist. `before` is the previous round, if any.
-fn send(ctx: &mut Context<'_, '_>, options: &Options<'_>, before: Option<&Migration>) -> Outcome {
+fn send(ctx: &mut Context<'_, '_>, options: &Options<'_>, before: Option<&SentKeys>) -> Outcome {
     let mut request = Request::default();
     if !options.login.is_empty() {
         request.add(&[&[b"AUTH".as_slice()], options.login].concat());
     }
     request.add(&[b"SELECT", options.db.to_string().as_bytes()]);
     let preamble = 1 + usize::from(!options.login.is_empty());
-    let arrived: HashSet<&[u8]> = before.into_iter().flat_map(Migration::arrived).collect();
+    let arrived: HashSet<&[u8]> = before.into_iter().flat_map(SentKeys::arrived).collect();
     let (db, mut sent, mut seen) = (ctx.db, Vec::new(), HashSet::default());
     let mut watch = Watch::new(&ctx.caller.server.node.watches, false);
     for name in options.keys.iter().copied().filter(|name| seen.insert(*name)) {
@@ -166,7 +166,7 @@ fn send(ctx: &mut Context<'_, '_>, options: &Options<'_>, before: Option<&Migrat
     let job = start(options, request, &answers)?;
     let round = before.map_or(1, |before| before.round + 1);
     ctx.caller.session.running.sent_keys =
-        Some(Box::new(Migration { watch, sent, preamble, round, answers }));
+        Some(Box::new(SentKeys { watch, sent, preamble, round, answers }));
     ctx.caller.session.set_job(job);
     Err(Fault::Rerun(Rerun::Waiting))
 }
@@ -175,22 +175,22 @@ fn send(ctx: &mut Context<'_, '_>, options: &Options<'_>, before: Option<&Migrat
 fn finish(
     ctx: &mut Context<'_, '_>,
     options: &Options<'_>,
-    migration: &Migration,
+    in_flight: &SentKeys,
 ) -> Result<bool, Fault> {
-    match migration.answers.get() {
+    match in_flight.answers.get() {
         Some(Ok(_)) => {}
         Some(Err(text)) => return Err(Fault::error(text)),
         None => return Err(Fault::error("ERR the store was closed")),
     }
-    if !options.copy && !delete_arrived(ctx, migration)? {
-        return match migration.round {
+    if !options.copy && !delete_arrived(ctx, in_flight)? {
+        return match in_flight.round {
             MAX_ROUNDS => Err(Fault::error(
-                "ERR a key keeps changing during the migration; stop writes to it and retry",
+                "ERR a key keeps changing during the in_flight; stop writes to it and retry",
             )),
             _ => Ok(false),
         };
     }
-    match migration.refusal() {
+    match in_flight.refusal() {
         None => ctx.reply.ok(),
         Some(text) => {
             return Err([b"ERR Target instance replied with error: ", text].concat().into());
@@ -200,13 +200,13 @@ fn finish(
 }
 
 /// Deletes the keys that have arrived. Returns false if a key has changed since it was sent.
-fn delete_arrived(ctx: &mut Context<'_, '_>, migration: &Migration) -> Result<bool, Fault> {
+fn delete_arrived(ctx: &mut Context<'_, '_>, in_flight: &SentKeys) -> Result<bool, Fault> {
     let now_ms = ctx.now_ms();
-    let watched: Vec<Key<'_>> = migration.watch.keys().map(|(_, name)| ctx.key(name)).collect();
-    let arrived: Vec<Key<'_>> = migration.arrived().map(|name| ctx.key(name)).collect();
+    let watched: Vec<Key<'_>> = in_flight.watch.keys().map(|(_, name)| ctx.key(name)).collect();
+    let arrived: Vec<Key<'_>> = in_flight.arrived().map(|name| ctx.key(name)).collect();
     ctx.access.set_role(ferric_engine::Role::Writer);
     let mut locked = ctx.access.acquire_all(&watched)?;
-    if migration.watch.is_broken(now_ms) {
+    if in_flight.watch.is_broken(now_ms) {
         return Ok(false);
     }
     let mut deletes = Vec::new();

@@ -104,10 +104,12 @@ fn a_library_that_can_no_longer_run_can_be_listed_and_deleted() {
     // Unlike FUNCTION LOAD, this has no time limit that a busy machine could exceed.
     let libraries = store.server.node.scripts.load_accepted(&[code.into_bytes()]).expect("it runs");
     let change = LibraryChange::Add { libraries, replace: false, clear: false };
-    let place = (store.server.engine().reserved_space(), store.server.shards());
+    let space = store.server.engine().reserved_space();
+    let shards = store.server.shards();
     let none = Libraries::default();
-    let written =
-        store.server.with_access(|access| stored::write(access, place, &none, &change, usize::MAX));
+    let written = store
+        .server
+        .with_access(|access| stored::write(access, space, shards, &none, &change, usize::MAX));
     assert_eq!(written, Ok(()));
     store.server.engine().close().expect("it closes");
     let mut store = open_with(store.disk.clone(), |options| {
@@ -122,7 +124,8 @@ fn a_library_that_can_no_longer_run_can_be_listed_and_deleted() {
 #[test]
 fn a_store_starts_although_two_stored_libraries_have_the_same_function() {
     let store = open(SimIo::new(), 1 << 30);
-    let place = (store.server.engine().reserved_space(), store.server.shards());
+    let space = store.server.engine().reserved_space();
+    let shards = store.server.shards();
     for name in ["first", "second"] {
         let code =
             format!("#!lua name={name}\nredis.register_function('f', function() return 1 end)");
@@ -132,7 +135,7 @@ fn a_store_starts_although_two_stored_libraries_have_the_same_function() {
         let none = store.server.node.scripts.current_libraries();
         let written = store
             .server
-            .with_access(|access| stored::write(access, place, &none, &change, usize::MAX));
+            .with_access(|access| stored::write(access, space, shards, &none, &change, usize::MAX));
         assert_eq!(written, Ok(()));
         // The next one does not see this one's function, as if it had not run.
         store.server.node.scripts.apply(LibraryChange::Clear, 0);

@@ -242,7 +242,7 @@ fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi, previews: Option<&Preview
         match ctx.caller.server.permit(ctx.caller.session, entry, &args, CallOrigin::Exec) {
             Ok(()) => match previews {
                 None => nested(ctx, entry, &args),
-                Some(previews) => run_queued(ctx, (entry, &args), previews, &mut previewed),
+                Some(previews) => run_queued(ctx, entry, &args, previews, &mut previewed),
             }
             .inspect_err(|fault| {
                 if *fault == Fault::Rerun(Rerun::Cold) {
@@ -257,7 +257,8 @@ fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi, previews: Option<&Preview
             }
             Err(text) => refuse(ctx, entry, &text),
         }
-        if ctx.reply.len() - start > ctx.caller.session.max_exec_reply && answer.is_none() {
+        if ctx.reply.len() - start > ctx.caller.session.origin.max_exec_reply() && answer.is_none()
+        {
             return Err(REPLIES_TOO_LARGE);
         }
     }
@@ -267,7 +268,8 @@ fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi, previews: Option<&Preview
 /// Runs one command, as its preview has run if it is the first of `previewed`.
 fn run_queued(
     ctx: &mut Context<'_, '_>,
-    (entry, args): (&'static CommandEntry, Args<'_>),
+    entry: &'static CommandEntry,
+    args: Args<'_>,
     previews: &Previews,
     previewed: &mut &[Previewed],
 ) -> Outcome {
@@ -303,7 +305,7 @@ fn note_next<'m>(
     let same_db = queue.take(MAX_COMMANDS).take_while(|(_, args)| !cold::selects(args[0]));
     ctx.access.read_ahead(|access| {
         for (entry, args) in same_db {
-            cold::note_command(access, keyspace, (entry, &args), cold::MAX_KEYS);
+            cold::note_command(access, keyspace, entry, &args, cold::MAX_KEYS);
         }
     });
 }

@@ -1,10 +1,12 @@
 //! The server's part in archiving: startup checks, restores, status, and the files beside the
 //! store. `ferric_archive` does the rest.
 
+pub(crate) mod commands;
 pub mod restore;
 mod start;
 #[cfg(test)]
 mod tests;
+mod writer;
 
 use std::time::Duration;
 
@@ -15,6 +17,7 @@ use ferric_runtime::{thread, time};
 use crate::node::server::Server;
 
 pub(crate) use start::before_opening;
+pub(crate) use writer::Archiving;
 
 /// How long a shutdown waits to record that it has stopped. Without that record, the next server
 /// waits a little longer.
@@ -23,7 +26,7 @@ const ATTACH_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Begins to archive a store that has just been opened for the first time.
 pub(crate) fn start_archiving(server: &Server) -> Result<(), String> {
-    let Some(archiving) = server.archiving() else { return Ok(()) };
+    let Some(archiving) = Archiving::of(server) else { return Ok(()) };
     archiving.attach(server.engine())?;
     log::info!("archiving to {}", archiving.location);
     archiving.archiver().start().map_err(|error| format!("cannot start the archiver: {error}"))
@@ -31,12 +34,12 @@ pub(crate) fn start_archiving(server: &Server) -> Result<(), String> {
 
 /// The archive, for reading. Every node of a cluster has it.
 pub fn archive_of(server: &Server) -> Option<Archive> {
-    server.archiving().map(|archiving| archiving.archiver().archive().clone())
+    Archiving::of(server).map(|archiving| archiving.archiver().archive().clone())
 }
 
 /// The archiver's progress. Does no I/O.
 pub fn archive_status(server: &Server) -> Option<Status> {
-    server.archiving().map(|archiving| archiving.archiver().status())
+    Archiving::of(server).map(|archiving| archiving.archiver().status())
 }
 
 /// Whether this store is the owner of its archive.
@@ -46,12 +49,12 @@ pub fn owns_archive(server: &Server) -> bool {
 
 /// Call it on a new group's leader once it has its slots, if its parent owns its archive.
 pub fn inherit_archive(server: &Server) {
-    server.archiving().inspect(|archiving| archiving.take_over_for_new_group());
+    Archiving::of(server).inspect(|archiving| archiving.take_over_for_new_group());
 }
 
 /// Waits until all earlier writes are restorable. Returns false on timeout.
 pub fn flush_archive(server: &Server, timeout: Duration) -> bool {
-    let (Some(archiving), began) = (server.archiving(), time::now()) else { return false };
+    let (Some(archiving), began) = (Archiving::of(server), time::now()) else { return false };
     while !archiving.is_attached() && time::since(began) < timeout {
         thread::sleep(ATTACH_POLL_INTERVAL);
     }
@@ -61,12 +64,12 @@ pub fn flush_archive(server: &Server, timeout: Duration) -> bool {
 
 /// Requests a snapshot upload without waiting for it. Does nothing without an archive.
 pub(crate) fn request_archive_snapshot(server: &Server) {
-    server.archiving().iter().for_each(|archiving| archiving.archiver().snapshot(None));
+    Archiving::of(server).iter().for_each(|archiving| archiving.archiver().snapshot(None));
 }
 
 /// Does the last upload before the store is finally closed.
 pub fn finish_archive(server: &Server) {
-    let Some(archiving) = server.archiving() else { return };
+    let Some(archiving) = Archiving::of(server) else { return };
     let archiver = archiving.archiver();
     // A node that is not finalized also closes its store at every leader change.
     if archiving.is_attached()

@@ -25,10 +25,8 @@ use ferric_sharding::{Record, SlotSet};
 
 use crate::base::machine::budget;
 use crate::node::file_copies::stored_files;
-use crate::node::standby::is_incomplete;
 use crate::state::acl::File;
 use crate::state::groups::{listing, stored};
-use crate::state::replicaof::records::stored_position;
 use crate::state::sidecars;
 
 /// The marker of a restore that has not finished.
@@ -38,6 +36,9 @@ const BEGUN: &[u8] = b"A restore has begun to write to this directory.\n";
 const STORE_LOCK: &str = "LOCK";
 /// Interval between progress messages during a restore at startup.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Tells whether a store has only a part of its source's data.
+pub type IsIncomplete = fn(&Engine) -> bool;
 
 type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
 
@@ -99,7 +100,12 @@ pub fn set_unfinished(io: &dyn Io, dir: &Path, is_unfinished: bool) -> std::io::
 ///
 /// # Errors
 /// A message for the operator.
-pub fn restore(archive: &Archive, mut request: Request<'_>, memory: u64) -> Outcome<Summary> {
+pub fn restore(
+    archive: &Archive,
+    mut request: Request<'_>,
+    memory: u64,
+    is_incomplete: IsIncomplete,
+) -> Outcome<Summary> {
     let (io, dir) = (Arc::clone(&request.io), request.dir);
     let at = |error: std::io::Error| format!("{}: {error}", dir.display());
     io.create_dir(dir).map_err(at)?;
@@ -128,7 +134,7 @@ pub fn restore(archive: &Archive, mut request: Request<'_>, memory: u64) -> Outc
         // Leaves a previously empty directory empty. The download's error is the one to report.
         drop(io.remove(&dir.join(STORE_LOCK)));
     }
-    let outcome = outcome.and_then(|restored| finish(options(&restored), restored));
+    let outcome = outcome.and_then(|restored| finish(options(&restored), restored, is_incomplete));
     // The marker stays while any partial files remain.
     if outcome.is_ok() || remove_store(&*io, dir).is_ok() {
         io.remove(&dir.join(MARKER)).and_then(|()| io.sync_dir(dir)).map_err(at)?;
@@ -169,7 +175,11 @@ fn begin(io: &dyn Io, dir: &Path) -> std::io::Result<Box<dyn LockGuard>> {
 }
 
 /// Opens the store, to verify it and to make the first start fast.
-fn finish(mut options: Options, restored: Restored) -> Outcome<Summary> {
+fn finish(
+    mut options: Options,
+    restored: Restored,
+    is_incomplete: IsIncomplete,
+) -> Outcome<Summary> {
     let (io, dir) = (&Arc::clone(&options.io), options.dir.clone());
     (options.maintenance, options.writes_zeros) = (false, false);
     // A timeline linked to the archived one begins with the frames written here.
@@ -178,7 +188,7 @@ fn finish(mut options: Options, restored: Restored) -> Outcome<Summary> {
     let (stats, recovered) = (engine.stats(), engine.committed().frame - 1);
     let (keys, remote_bytes) = (stats.keys, stats.cloud.map_or(0, |cloud| cloud.remote_bytes));
     let (files, record) = (stored_files(&engine), forget_split(&engine));
-    let position = stored_position(&engine, engine.clock_ms());
+    let is_incomplete = is_incomplete(&engine);
     let (sender, checkpointed) = mpsc::channel();
     engine.checkpoint(Box::new(move |outcome| drop(sender.send(outcome))));
     let checkpointed = recv(&checkpointed)?;
@@ -188,8 +198,6 @@ fn finish(mut options: Options, restored: Restored) -> Outcome<Summary> {
     }
     checkpointed?;
     let (mut files, record) = (files?, record?);
-    // The server reports a corrupt position, which must not keep the data from being restored.
-    let is_incomplete = position.ok().flatten().is_some_and(|it| is_incomplete(&it, keys == 0));
     if record.is_sharded() {
         files.push((sidecars::GROUP_LIST, listing::text(record.id, &record.slots, &[])));
     }
@@ -252,6 +260,7 @@ pub(super) fn at_start(
     target: Target,
     engine: &Options,
     succeeds: u64,
+    is_incomplete: IsIncomplete,
 ) -> Outcome<Summary> {
     let mut logged = time::now();
     let mut progress = |Progress { stage, done, total }| {
@@ -269,5 +278,5 @@ pub(super) fn at_start(
     let request =
         Request { target, timeline: None, io, dir, tier, clock, succeeds, progress: &mut progress };
     let archive = archive.with_retries(|message| log::warn!("restoring the archive: {message}"));
-    restore(&archive, request, engine.max_memory)
+    restore(&archive, request, engine.max_memory, is_incomplete)
 }

@@ -10,8 +10,8 @@ use ferric_bucket::Location;
 use ferric_engine::Options;
 use ferric_runtime::{thread, time};
 
-use super::restore;
-use crate::state::archive::Archiving;
+use super::restore::{self, IsIncomplete};
+use super::writer::Archiving;
 
 /// How long a start waits for a bucket that does not answer.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -27,6 +27,7 @@ pub(crate) fn before_opening(
     archiving: Option<&Archiving>,
     engine: &Options,
     data_dir: &Path,
+    is_incomplete: IsIncomplete,
 ) -> Result<(), String> {
     let is_interrupted = restore::is_interrupted(&*engine.io, data_dir);
     if !archiving.is_some_and(|archiving| archiving.restores) {
@@ -36,7 +37,7 @@ pub(crate) fn before_opening(
     let Some(archiving) = archiving else { return Ok(()) };
     // Opening the store reports a directory that cannot be listed.
     if is_interrupted || is_store(&*engine.io, &engine.dir).is_ok_and(|has_store| !has_store) {
-        check_empty(archiving, engine, data_dir)?;
+        check_empty(archiving, engine, data_dir, is_incomplete)?;
     }
     match restore::is_interrupted(&*engine.io, data_dir) {
         true => Err(format!(
@@ -88,7 +89,12 @@ fn has_other_store(archiving: &Archiving, engine: &Options) -> Result<bool, Stri
     found.map(|found| found == Some(true))
 }
 
-fn check_empty(archiving: &Archiving, engine: &Options, data_dir: &Path) -> Result<(), String> {
+fn check_empty(
+    archiving: &Archiving,
+    engine: &Options,
+    data_dir: &Path,
+    is_incomplete: IsIncomplete,
+) -> Result<(), String> {
     let (location, dir) = (&archiving.location, data_dir.display());
     // It only chooses the advice, so a failed listing is not reported.
     let has_groups =
@@ -120,15 +126,17 @@ fn check_empty(archiving: &Archiving, engine: &Options, data_dir: &Path) -> Resu
              `ferricstore restore {location} {dir}` on one. To start a new cluster, give it an \
              archive of its own"
         )),
-        Ok(true) if archiving.restores => replace_owner(archiving, engine).map_err(|why| {
-            let hint = match why.downcast_ref() {
-                Some(ferric_archive::Error::NotRestorable(_)) => {
-                    format!(". For more options, run `ferricstore restore {location} {dir}`")
-                }
-                _ => String::new(),
-            };
-            format!("cannot restore {location} to {dir}: {why}{hint}")
-        }),
+        Ok(true) if archiving.restores => {
+            replace_owner(archiving, engine, is_incomplete).map_err(|why| {
+                let hint = match why.downcast_ref() {
+                    Some(ferric_archive::Error::NotRestorable(_)) => {
+                        format!(". For more options, run `ferricstore restore {location} {dir}`")
+                    }
+                    _ => String::new(),
+                };
+                format!("cannot restore {location} to {dir}: {why}{hint}")
+            })
+        }
         Ok(true) => Err(format!(
             "{dir} is empty, but the archive {location} has a store. Run `ferricstore restore \
              {location} {dir}` or set FERRICSTORE_ARCHIVE_RESTORE=true. To start a new store, \
@@ -141,6 +149,7 @@ fn check_empty(archiving: &Archiving, engine: &Options, data_dir: &Path) -> Resu
 fn replace_owner(
     archiving: &Archiving,
     engine: &Options,
+    is_incomplete: IsIncomplete,
 ) -> Result<(), Box<dyn std::error::Error>> {
     if !archiving.archiver().archive().other_groups()?.is_empty() {
         return Err("it holds a cluster of several groups; use `ferricstore restore`".into());
@@ -161,7 +170,7 @@ fn replace_owner(
     archiving.archiver().start()?;
     log::info!("{} is empty; restoring the archive {}", engine.dir.display(), archiving.location);
     let (archive, holder) = (archiving.archiver().archive().clone(), archiving.archiver().holder());
-    let summary = restore::at_start(&archive, Target::Latest, engine, holder)?;
+    let summary = restore::at_start(&archive, Target::Latest, engine, holder, is_incomplete)?;
     let level = if summary.restored.notes.is_empty() { log::Level::Info } else { log::Level::Warn };
     log::log!(level, "{summary}");
     Ok(())

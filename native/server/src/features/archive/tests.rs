@@ -51,7 +51,8 @@ fn start(disk: SimIo, options: ServerOptions) -> Fixture {
 fn restored(fixture: &Fixture, target: Target) -> Fixture {
     assert!(flush_archive(&fixture.server, TIMEOUT), "{:?}", archive_status(&fixture.server));
     let (disk, archive) = (SimIo::new(), archive_of(&fixture.server).expect("an archive"));
-    at_start(&archive, target, &Options::new(DIR, Arc::new(disk.clone())), 0).expect("restored");
+    at_start(&archive, target, &Options::new(DIR, Arc::new(disk.clone())), 0, |_| false)
+        .expect("restored");
     start(disk, ServerOptions::default())
 }
 
@@ -86,7 +87,8 @@ fn a_restore_keeps_files_created_just_before_its_lock() {
             }
         }));
         let options = Options::new(DIR, Arc::new(disk.clone()));
-        let error = at_start(&archive, Target::Latest, &options, 0).expect_err(name).to_string();
+        let error =
+            at_start(&archive, Target::Latest, &options, 0, |_| false).expect_err(name).to_string();
         assert!(error.contains(why), "{error}");
         let files = disk.list(Path::new(DIR)).expect("listed");
         assert!(files.contains(&path), "{files:?}");
@@ -112,7 +114,7 @@ fn a_restore_at_the_start_outlasts_a_brief_outage() {
 
     let disk = SimIo::new();
     let options = Options::new(DIR, Arc::new(disk.clone()));
-    at_start(&Archive::new(service), Target::Latest, &options, 0).expect("restored");
+    at_start(&Archive::new(service), Target::Latest, &options, 0, |_| false).expect("restored");
     assert_eq!(start(disk, ServerOptions::default()).run("GET key"), "$4\r\nkept\r\n");
 }
 
@@ -125,7 +127,7 @@ fn a_restored_store_that_has_lost_its_users_is_refused() {
     assert!(flush_archive(&fixture.server, TIMEOUT));
     let (disk, archive) = (SimIo::new(), archive_of(&fixture.server).expect("an archive"));
     let options = Options::new(DIR, Arc::new(disk.clone()));
-    at_start(&archive, Target::Latest, &options, 0).expect("restored");
+    at_start(&archive, Target::Latest, &options, 0, |_| false).expect("restored");
     disk.remove(&Path::new(DIR).join("users.acl")).expect("the restore has users");
     let error = refusal(disk, ServerOptions::default());
     assert!(error.contains("users.acl") && error.contains("the file is missing"), "{error}");

@@ -8,10 +8,12 @@ use std::path::{Path, PathBuf};
 
 use ferric_engine::tools::is_store_file;
 
+use super::record::Erasure;
+use crate::features::replication::export::save_record;
+use crate::features::replication::export::save_record::{KEPT_SUFFIX, is_saved_after};
+use crate::features::search::Search;
 use crate::node::server::Server;
-use crate::state::erasure::Erasure;
 use crate::state::groups::saved::MAP_FILE;
-use crate::state::save_record::{self, KEPT_SUFFIX, is_saved_after};
 use crate::state::{acl, sidecars};
 
 /// Copies that a report lists at most.
@@ -44,7 +46,7 @@ fn foreign_paths(server: &Server) -> io::Result<Vec<PathBuf>> {
     if store.parent() == Some(data_dir) {
         paths.extend(list(store)?);
     }
-    let own = [store, &server.search().directory().path];
+    let own = [store, &Search::of(server).directory().path];
     paths.retain(|path| !own.contains(&path.as_path()) && (path.is_dir() || !is_own_file(path)));
     let redis_files = server.config().redis_files();
     paths.extend(redis_files.paths().cloned());

@@ -5,11 +5,12 @@ use std::time::Duration;
 use ferric_engine::Access;
 use ferric_fields::{Reader, Writer};
 
+use super::Requests;
+use super::record::{Erasure, Report};
 use crate::execution::own_call::{ask_leader, waiting_for};
 use crate::node::catalog::explain;
 use crate::node::context::Fault;
 use crate::node::server::Server;
-use crate::state::erasure::{Erasure, Report};
 
 /// How long a follower waits for its leader's reply.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -60,7 +61,7 @@ impl Request {
             }
             latest = erasure.number;
         })?;
-        server.node.erasures.wake();
+        Requests::of(server).wake();
         Ok(latest)
     }
 }

@@ -9,8 +9,10 @@ use ferric_runtime::time;
 
 use super::copies::{find_copies, is_kept};
 use super::prepare::Preparation;
+use super::record::{Erasure, Report, State};
+use crate::features::archive::Archiving;
+use crate::features::search::Search;
 use crate::node::server::Server;
-use crate::state::erasure::{Erasure, Report, State};
 
 /// After this long, a wait counts as blocked. The leases of the change feed and the cloud tier's
 /// default delete delay both last a minute.
@@ -123,7 +125,7 @@ impl LocalErasure {
 
     fn erase_files(&mut self, server: &Server, boundary: Boundary) -> Activity {
         if !self.has_erased_indexes {
-            if let Err(error) = server.search().erase_files() {
+            if let Err(error) = Search::of(server).erase_files() {
                 return Activity::Failed(format!(
                     "cannot remove the saved search indexes: {error}"
                 ));
@@ -165,7 +167,7 @@ fn finish(server: &Server, erasure: &Erasure, copies: Vec<String>) -> Report {
     let detail = format!("all that was {kinds} before {started}");
     log::info!("erased from this node's store {detail}");
     // The older snapshots cannot expire before there is a newer one.
-    server.archiving().filter(|_| server.leads()).inspect(|it| it.archiver().snapshot(None));
+    Archiving::of(server).filter(|_| server.leads()).inspect(|it| it.archiver().snapshot(None));
     Report {
         node: server.node_name().into(),
         state: State::Erased,

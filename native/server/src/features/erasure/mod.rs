@@ -1,13 +1,16 @@
 //! Erasure: removes deleted, overwritten and expired data from the files of a group's nodes.
 //!
-//! A command only writes a new [record](crate::state::erasure). A thread on every node acts on it:
+//! A command only writes a new [record](crate::features::erasure::record). A thread on every node acts on it:
 //! the leader [prepares](prepare) the log, and then [each node](local) compacts its own files. It
 //! [reports](leader) its progress in the record, from which the [status] is made.
 
+pub(crate) mod commands;
 mod copies;
 pub(crate) mod leader;
 mod local;
 mod prepare;
+mod record;
+mod requests;
 pub(crate) mod status;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -18,10 +21,12 @@ use std::time::{Duration, Instant};
 use ferric_runtime::{thread, time};
 
 use crate::base::job::Done;
+use crate::features::replication::Replication;
 use crate::node::catalog::explain;
 use crate::node::server::Server;
-use crate::state::erasure::{Erasure, Report, State};
 use local::LocalErasure;
+use record::{Erasure, Report, State};
+pub(crate) use requests::Requests;
 
 /// The bounds of the pause between two steps. It grows while nothing changes.
 const MIN_PAUSE: Duration = Duration::from_millis(5);
@@ -41,7 +46,7 @@ pub fn run_erasures(
     woken: impl Fn() + Send + 'static,
 ) -> std::io::Result<()> {
     let current = server.current();
-    let requests = Arc::clone(&server.node.erasures);
+    let requests = Arc::clone(Requests::of(server));
     let run = move || {
         let mut eraser = Eraser::default();
         let mut pause = MAX_PAUSE;
@@ -86,13 +91,13 @@ impl Eraser {
             None => self.begin_rewrites(server),
         };
         if let Err(why) = outcome {
-            self.rewrites.append(&mut server.node.erasures.rewrites.lock());
+            self.rewrites.append(&mut Requests::of(server).rewrites.lock());
             self.fail_rewrites(server, &why);
             release_waiters(server, u64::MAX, &Err(why));
         }
         // The status reports a record that stays unreadable.
         let Ok(Some(erasure)) = committed_erasure(server) else { return false };
-        *server.node.erasures.latest.lock() = Some(erasure.name());
+        *Replication::of(server).saving.latest_erasure.lock() = Some(erasure.name());
         self.local.take_if(|local| !local.is_for(server, &erasure));
         let local = self.local.get_or_insert_with(|| LocalErasure::new(server, &erasure));
         let report = local.step(server, &erasure);
@@ -129,7 +134,7 @@ impl Eraser {
     /// Later calls wait for those under way, so that a series of them cannot keep one from ending.
     fn begin_rewrites(&mut self, server: &Server) -> Result<(), String> {
         if self.rewrites.is_empty() {
-            self.rewrites = std::mem::take(&mut server.node.erasures.rewrites.lock());
+            self.rewrites = std::mem::take(&mut Requests::of(server).rewrites.lock());
             if !self.rewrites.is_empty() {
                 self.rewrite_number = leader::send(server, &leader::Request::Begin)?;
             }
@@ -175,7 +180,7 @@ fn committed_erasure(server: &Server) -> Result<Option<Erasure>, String> {
 
 /// Answers the clients that wait for the erasures up to this one.
 fn release_waiters(server: &Server, number: u64, outcome: &Result<(), String>) {
-    let waiters = &server.node.erasures.waiters;
+    let waiters = &Requests::of(server).waiters;
     let due: Vec<_> = waiters.lock().extract_if(.., |(awaited, _)| *awaited <= number).collect();
     due.into_iter().for_each(|(_, done)| done(outcome.clone()));
 }

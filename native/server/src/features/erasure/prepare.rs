@@ -9,11 +9,11 @@ use ferric_engine::{Lsn, Meta, WriteError};
 use ferric_values::Kind;
 
 use super::local::{Activity, PAUSED};
+use super::record::Erasure;
 use crate::node::catalog::{self, explain};
 use crate::node::context::Fault;
 use crate::node::once;
 use crate::node::server::Server;
-use crate::state::erasure::Erasure;
 
 /// Keys that one step visits.
 const SCAN_KEYS: usize = 1024;

@@ -4,11 +4,13 @@ use ferric_archive::Archiver;
 use ferric_archive::time::show;
 use ferric_engine::Access;
 
+use super::record::{Erasure, State};
+use crate::features::archive::Archiving;
+use crate::features::feed::consumers;
+use crate::features::replication::Replication;
+use crate::features::replication::replicas::registry::CONSUMER_PREFIX;
 use crate::node::context::Fault;
 use crate::node::server::Server;
-use crate::state::erasure::{Erasure, State};
-use crate::state::feed::consumers;
-use crate::state::replicas::CONSUMER_PREFIX;
 
 pub(crate) struct Row {
     pub place: String,
@@ -71,7 +73,7 @@ pub(crate) fn rows(server: &Server, access: &mut Access<'_>) -> Result<Vec<Row>,
     let has_finished = erasure.report_of(server.node_name()).is_some_and(|it| it.finished_ms > 0);
     let finished_ms =
         erasure.reports.iter().map(|it| it.finished_ms).max().filter(|_| has_finished);
-    if let Some(archiving) = server.archiving() {
+    if let Some(archiving) = Archiving::of(server) {
         let until = archive_expiry(&archiving.archiver(), finished_ms);
         rows.push(kept(format!("archive {}", archiving.location), &until));
     }
@@ -131,8 +133,9 @@ fn add_readers(
         }
         rows.push(kept(place, &until));
     }
-    let links = server.node.replicas.links();
-    let replicas = links.iter().map(|link| link.plan.name()).chain(server.node.replicas.absent());
+    let links = Replication::of(server).replicas.links();
+    let replicas =
+        links.iter().map(|link| link.plan.name()).chain(Replication::of(server).replicas.absent());
     for name in replicas.filter(|name| !name.starts_with(CONSUMER_PREFIX)) {
         rows.push(kept(format!("replica {name}"), "you run BGREWRITEAOF and BGSAVE there"));
     }

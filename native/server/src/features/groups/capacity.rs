@@ -10,6 +10,7 @@ use ferric_sharding::SlotSet;
 use ferric_values::string;
 
 use super::survey::{Measurement, STEP, measure_sum};
+use crate::features::search::Search;
 use crate::node::catalog::explain;
 use crate::node::server::Server;
 
@@ -54,7 +55,7 @@ pub fn demand_of(server: &Server, slots: &SlotSet) -> Result<Measurement<Demand>
     let Measurement::Complete(evictable_bytes) = evictable_bytes(server, slots)? else {
         return Ok(Measurement::Partial(data.keys));
     };
-    let search_bytes = server.search().bytes_of(|key| slots.contains(slot_of(key)))?;
+    let search_bytes = Search::of(server).bytes_of(|key| slots.contains(slot_of(key)))?;
     Ok(Measurement::Complete(Demand { data, evictable_bytes, search_bytes }))
 }
 
@@ -66,7 +67,7 @@ pub fn check_capacity(server: &Server, demand: Demand) -> Result<Verdict, String
     const MORE_MEMORY: &str = "raise its FERRICSTORE_MAX_MEMORY";
     let engine = server.engine();
     let store = engine.capacity_for(demand.data);
-    let available = server.search().memory().import_headroom(engine);
+    let available = Search::of(server).memory().import_headroom(engine);
     let limits = [
         (store.disk, "disk space", "free some space or enlarge its disk"),
         (store.index, "memory for the index of its keys", MORE_MEMORY),

@@ -1,14 +1,16 @@
 //! Begins the change feed of a group that an earlier release has split off; see
-//! [`crate::state::feed::splits`].
+//! [`crate::features::feed::splits`].
 
 use ferric_engine::Access;
 
+use crate::features::feed::Feed;
+use crate::features::feed::consumers;
+use crate::features::feed::cursor::Signer;
+use crate::features::feed::splits;
+use crate::features::feed::splits::Split;
 use crate::node::catalog::explain;
 use crate::node::context::Outcome;
 use crate::node::server::Server;
-use crate::state::feed::consumers;
-use crate::state::feed::cursor::Signer;
-use crate::state::feed::splits::{self, Split};
 
 /// Call it just before the new group takes its slots. The log's order then commits this write first.
 pub(super) fn note_activation(server: &Server) -> Result<(), String> {
@@ -26,7 +28,7 @@ pub(super) fn note_activation(server: &Server) -> Result<(), String> {
 /// On a new group: the parent's named consumers continue at its first cursor, so that the
 /// trim's compaction keeps their events. Those that could not read the parent's feed are dropped.
 fn begin_feed(server: &Server, access: &mut Access<'_>, split: &Split) -> Outcome {
-    server.feed().lease(access, split.position.address());
+    Feed::of(server).lease(access, split.position.address());
     let (signer, key) = (Signer::of(server.engine()), access.reserved_key(consumers::KEY));
     let mut locked = access.acquire(&key)?;
     let mut all = match consumers::load(&mut locked, &key, true) {

@@ -7,10 +7,12 @@ use ferric_sharding::{Cause, Change, GroupId, MoveChange, MoveId, Record, Seal, 
 
 use super::record::{FREEZE_TIMEOUT, commit_record_with, freeze, refresh_record};
 use crate::base::clock::steady_ms;
+use crate::features::archive::Archiving;
+use crate::features::feed::handovers;
+use crate::features::feed::handovers::Handover;
 use crate::node::catalog::explain;
 use crate::node::groups::change_routes;
 use crate::node::server::Server;
-use crate::state::feed::handovers::{self, Handover};
 
 /// Holds the commands for these slots. Returns false if a command or an expiry that began earlier
 /// still runs.
@@ -36,15 +38,8 @@ pub(super) fn hand_over(server: &Server, id: MoveId, seal: Seal) -> Result<Recor
     // A new leadership ends a pause.
     let outgoing = before.outgoing.as_ref().filter(|_| server.groups().routes.load().is_paused);
     let outgoing = outgoing.ok_or("the leader has changed")?;
-    let record = commit(
-        server,
-        &before,
-        after,
-        id,
-        (before.id, outgoing.target),
-        &outgoing.slots,
-        first_cursor,
-    )?;
+    let moved = Move { id, source: before.id, target: outgoing.target, slots: &outgoing.slots };
+    let record = commit(server, &before, after, moved, first_cursor)?;
     log::info!("group {} now owns the slots {}", outgoing.target, outgoing.slots);
     Ok(record)
 }
@@ -60,14 +55,26 @@ pub(super) fn take_slots(
     change_routes(server, |sources| sources.knowledge.paused.replace(SlotSet::default()).is_none());
     let arrived = (0..ferric_sharding::SLOTS).filter(|slot| incoming.slots.contains(*slot));
     server.node.idle_times.note_arrival(arrived.map(Part::Slot), server.engine().clock_ms());
-    let groups = (incoming.source, before.id);
-    let record = commit(server, before, after, incoming.id, groups, &incoming.slots, Vec::new());
+    let moved = Move {
+        id: incoming.id,
+        source: incoming.source,
+        target: before.id,
+        slots: &incoming.slots,
+    };
+    let record = commit(server, before, after, moved, Vec::new());
     resume_slots(server);
     if before.inherits_archive && record.is_ok() {
-        server.archiving().inspect(|archiving| archiving.take_over_for_new_group());
+        Archiving::of(server).inspect(|archiving| archiving.take_over_for_new_group());
     }
     server.field_expiry().request_scan();
     record.inspect(|_| log::info!("this group now serves the slots {}", incoming.slots))
+}
+
+struct Move<'m> {
+    id: MoveId,
+    source: GroupId,
+    target: GroupId,
+    slots: &'m SlotSet,
 }
 
 /// Commits the record together with the event for the change feed.
@@ -75,9 +82,7 @@ fn commit(
     server: &Server,
     before: &Record,
     record: Record,
-    id: MoveId,
-    (source, target): (GroupId, GroupId),
-    slots: &SlotSet,
+    Move { id, source, target, slots }: Move<'_>,
     first_cursor: Vec<u8>,
 ) -> Result<Record, String> {
     let engine = server.engine();

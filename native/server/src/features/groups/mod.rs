@@ -3,9 +3,11 @@
 
 pub(crate) mod alone;
 pub(crate) mod capacity;
+pub(crate) mod commands;
 mod feed;
 mod handover;
 pub(crate) mod map;
+pub(crate) mod metrics;
 pub(crate) mod moving;
 pub(crate) mod record;
 pub(crate) mod seed;

@@ -11,11 +11,11 @@ use ferric_values::string;
 
 use super::feed::note_activation;
 use crate::base::clock::steady_ms;
+use crate::features::feed::handovers;
 use crate::node::catalog::explain;
 use crate::node::context::Fault;
 use crate::node::groups::{change_routes, describe_group};
 use crate::node::server::Server;
-use crate::state::feed::handovers;
 use crate::state::groups::stored::KEY;
 
 /// How long the moving slots wait for running commands, before the freeze is put off.

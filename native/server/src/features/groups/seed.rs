@@ -11,13 +11,13 @@ use ferric_sharding::{Change, GroupId, MAX_GROUPS, MoveChange, Record};
 use ferric_values::string;
 
 use super::record::{change_group, group_record};
+use crate::features::search::definitions;
 use crate::node::catalog::{self, explain};
 use crate::node::opening::for_values;
 use crate::node::server::Server;
 use crate::state::acl::File;
 use crate::state::groups::{listing, stored};
 use crate::state::scripts;
-use crate::state::search::definitions;
 use crate::state::sidecars::GROUP_LIST;
 
 /// The store is written here, inside the data directory, and then moved.

@@ -17,12 +17,14 @@ use ferric_engine::{Engine, Lsn};
 use ferric_runtime::random::random_u64;
 use ferric_runtime::time;
 
+use super::documents;
+use super::documents::kind_of;
+use super::index::{BATCH_KEYS, Contents, LiveIndex};
+use super::memory::Cause;
 use super::room::Room;
-use crate::state::search::documents::{self, kind_of};
-use crate::state::search::index::{BATCH_KEYS, Contents, LiveIndex};
-use crate::state::search::memory::Cause;
-use crate::state::search::saved::{self, Head, Written};
-use crate::state::search::{Building, Search, Shortage};
+use super::saved;
+use super::saved::{Head, Written};
+use super::{Building, Search, Shortage};
 
 /// Keys of the database that one step of a scan visits.
 const SCAN_KEYS: usize = 1024;

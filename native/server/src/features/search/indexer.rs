@@ -11,10 +11,11 @@ use ferric_runtime::watchdog;
 use ferric_search::Index;
 
 use super::build::Build;
-use crate::state::search::index::LiveIndex;
-use crate::state::search::memory::Cause;
-use crate::state::search::saved::{self, Written};
-use crate::state::search::{SaveIndexes, Search, WAKE_KEYS, documents};
+use super::index::LiveIndex;
+use super::memory::Cause;
+use super::saved;
+use super::saved::Written;
+use super::{SaveIndexes, Search, WAKE_KEYS, documents};
 
 /// The longest pause between two rounds.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -11,13 +11,15 @@ use std::time::Duration;
 
 use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, Flag};
-use ferric_resp::{Encoder, Protocol};
+use ferric_resp::Encoder;
 use ferric_runtime::time;
 use ferric_search::{
     ALIAS_EXISTS, DUPLICATE_FIELD, HybridReply, INDEX_EXISTS, Index, Reply, Spelling,
     UNKNOWN_ALIAS, UNKNOWN_INDEX, UNKNOWN_INDEX_CAPITALIZED, no_such_index, with_dialect,
 };
 
+use super::Search;
+use crate::node::features::CommandParts;
 use crate::node::forward::merge::{PartReply, note_partial_success};
 use crate::node::forward::round::replies_in;
 use crate::node::server::Server;
@@ -43,13 +45,8 @@ pub(super) fn contents(reply: &[u8]) -> Option<&[u8]> {
 }
 
 /// Appends the merged reply, or the first error.
-pub(crate) fn merge(
-    server: &Server,
-    (entry, args): (&CommandEntry, Args<'_>),
-    parts: &[PartReply],
-    protocol: Protocol,
-    out: &mut Vec<u8>,
-) {
+pub(super) fn merge(server: &Server, parts: &CommandParts<'_>, out: &mut Vec<u8>) {
+    let &CommandParts { entry, args, parts, protocol } = parts;
     let replies = || parts.iter().map(|part| &part.reply[..]);
     let has_success = replies().any(|reply| !reply.starts_with(b"-"));
     let writes = entry.has(Flag::Write);
@@ -111,7 +108,7 @@ fn write(
         tags.iter().for_each(|tag| out.bulk(tag));
         return Ok(());
     }
-    let (start, search) = (time::now(), server.search());
+    let (start, search) = (time::now(), Search::of(server));
     if entry.command.name == "ft.hybrid" {
         let [text, vector] = [0, 1].map(|at| {
             let of_search = parts.iter().map(|part| contents(replies_in(&part.reply).nth(at)?));

@@ -14,11 +14,11 @@ use ferric_runtime::random::random_u64;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
+use super::cursors::slot_of_cursor;
 use super::merge::contents;
+use super::merged::{CLOSE, FETCH, PAGE, RELAYED, ROWS, SOURCES};
 use crate::node::forward::merge::{Errand, Next, PartReply, Relay};
 use crate::node::forward::round::{encode, replies_in};
-use crate::state::search::cursors::slot_of_cursor;
-use crate::state::search::merged::{CLOSE, FETCH, PAGE, RELAYED, ROWS, SOURCES};
 
 const NOT_UPGRADED: &[u8] =
     b"-ERR FT.ALTER needs release 0.3.0 on the leaders of all groups; finish the upgrade first\r\n";

@@ -4,9 +4,9 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_engine::Engine;
 
-use crate::state::search::Search;
-use crate::state::search::index::LiveIndex;
-use crate::state::search::memory::{cache_build_limit, hard_limit};
+use super::Search;
+use super::index::LiveIndex;
+use super::memory::{cache_build_limit, hard_limit};
 
 pub(super) struct Room {
     /// What the other indexes take, except the one that this one replaces.

@@ -12,15 +12,16 @@ use ferric_search::{Definition, KeyType};
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
+use super::OUT_OF_MEMORY;
+use super::Search;
+use super::index::LiveIndex;
+use super::waiters::Awaited;
 use crate::base::clock::steady_ms;
 use crate::base::progress::Next;
 use crate::node::context::Args;
-use crate::node::seams::{Admission, WriteRequest};
+use crate::node::features::{Admission, WriteRequest};
 use crate::node::server::Server;
 use crate::node::session::Session;
-use crate::state::search::OUT_OF_MEMORY;
-use crate::state::search::index::LiveIndex;
-use crate::state::search::waiters::Awaited;
 
 /// How long a write waits for the indexer, which may be unable to read its keys.
 const MAX_WAIT: Duration = Duration::from_secs(1);
@@ -28,25 +29,27 @@ const MAX_WAIT: Duration = Duration::from_secs(1);
 const IMPORT_REFUSED: &str = "OOM search indexes have reached half of the memory budget, and an \
      import evicts no documents: drop an index without DD, or raise FERRICSTORE_MAX_MEMORY";
 
-/// See [`Seams::admit_write`](crate::node::seams::Seams::admit_write).
+/// See [`Feature::admit_write`](crate::node::features::Feature::admit_write).
 pub(crate) fn admit(
     server: &Server,
     session: &mut Session,
-    request: WriteRequest<'_, '_>,
+    request: &mut WriteRequest<'_, '_>,
 ) -> Admission {
-    let WriteRequest { args, access, events, long } = request;
-    let (search, eviction) = (server.search(), server.config().eviction());
+    let WriteRequest { args, ref mut access, events, long } = *request;
+    let (search, eviction) = (Search::of(server), server.config().eviction());
     let Some(entry) = table::named_by(args).filter(|entry| entry.accepts(args.len())) else {
         return Admission::Admit;
     };
-    let command = (entry, args);
     let may_run = session.is_authenticated() || !server.acl().is_closed();
-    if may_run && search.evicts(server.engine()) && !note_writer(server, session, access, command) {
+    if may_run
+        && search.evicts(server.engine())
+        && !note_writer(server, session, access, entry, args)
+    {
         return Admission::Refuse(IMPORT_REFUSED);
     }
     if let Some(events) = events.filter(|_| session.is_authenticated()) {
         if search.needs_eviction(eviction)
-            && find_write(session, command, true, &mut |it| it.grown(server, access)).is_some()
+            && find_write(session, entry, args, true, &mut |it| it.grown(server, access)).is_some()
             && !server.node.pause.is_in_effect(steady_ms())
         {
             if !long {
@@ -56,14 +59,14 @@ pub(crate) fn admit(
             search.evict(access, eviction, events);
         }
         // A command waits only once, which serves waiting writers in turn.
-        if !session.running.was_delayed && is_delayed(server, session, access, command) {
+        if !session.running.was_delayed && is_delayed(server, session, access, entry, args) {
             return Admission::Delay(Next::Waiting);
         }
     }
     // A script is not refused: the commands that it calls are.
     let is_refused = search.refuses_growth(eviction)
         && may_run
-        && find_write(session, command, false, &mut |it| it.grown(server, access)).is_some();
+        && find_write(session, entry, args, false, &mut |it| it.grown(server, access)).is_some();
     if is_refused { Admission::Refuse(OUT_OF_MEMORY) } else { Admission::Admit }
 }
 
@@ -73,11 +76,12 @@ fn note_writer(
     server: &Server,
     session: &Session,
     access: &mut Access<'_>,
-    command: (&CommandEntry, Args<'_>),
+    entry: &CommandEntry,
+    args: Args<'_>,
 ) -> bool {
-    let memory = server.search().memory();
+    let memory = Search::of(server).memory();
     let is_importer = session.is_replaying() || session.client().is_importer();
-    let import = find_write(session, command, false, &mut |write| {
+    let import = find_write(session, entry, args, false, &mut |write| {
         let is_import = is_importer || write.entry.full_name.starts_with("restore");
         is_import.then(|| write.grown(server, access))?
     });
@@ -89,7 +93,7 @@ fn note_writer(
         return !memory.is_full();
     }
     if memory.is_full()
-        && find_write(session, command, false, &mut |it| it.grown(server, access)).is_some()
+        && find_write(session, entry, args, false, &mut |it| it.grown(server, access)).is_some()
     {
         memory.note_cache_write(server.engine());
     }
@@ -101,18 +105,19 @@ fn is_delayed(
     server: &Server,
     session: &mut Session,
     access: &mut Access<'_>,
-    command @ (entry, _): (&CommandEntry, Args<'_>),
+    entry: &CommandEntry,
+    args: Args<'_>,
 ) -> bool {
-    let search = server.search();
+    let search = Search::of(server);
     let lagging = &mut |it: &Write<'_>| search.covering(it.db, it.key(), LiveIndex::is_lagging);
     // The client may just have deleted documents.
     let awaited = if search.refuses_growth(server.config().eviction())
         && (entry.full_name == "ft.create"
-            || find_write(session, command, true, &mut |it| it.grown(server, access)).is_some())
+            || find_write(session, entry, args, true, &mut |it| it.grown(server, access)).is_some())
     {
         Some(Awaited::MemoryMeasured)
     } else {
-        find_write(session, command, true, lagging).map(Awaited::ShortBacklog)
+        find_write(session, entry, args, true, lagging).map(Awaited::ShortBacklog)
     };
     let job = awaited.and_then(|awaited| search.wait(awaited, time::now() + MAX_WAIT).ok());
     (session.running.was_delayed, session.freshness.delay) = (job.is_some(), job);
@@ -142,8 +147,7 @@ impl Write<'_> {
             drop(access.take_missing());
             is_missing
         };
-        server
-            .search()
+        Search::of(server)
             .covering(self.db, self.key(), |live| self.grows(&live.definition, &mut is_new))
     }
 
@@ -175,7 +179,8 @@ impl Write<'_> {
 /// returns a result.
 fn find_write<T>(
     session: &Session,
-    (entry, args): (&CommandEntry, Args<'_>),
+    entry: &CommandEntry,
+    args: Args<'_>,
     with_scripts: bool,
     check: &mut dyn FnMut(&Write<'_>) -> Option<T>,
 ) -> Option<T> {

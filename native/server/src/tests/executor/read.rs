@@ -13,8 +13,8 @@ use ferric_test_support::Deadline;
 use crate::base::clock::wall_clock_us;
 use crate::base::options::ServerOptions;
 use crate::base::progress::Next;
-use crate::features::versions::version_of;
 use crate::node::gate::Gate;
+use crate::services::versions::version_of;
 use crate::testing::Fixture;
 
 #[derive(Default)]

@@ -239,7 +239,7 @@ impl Scatter {
                 session.forward.followed(id).has_written = true;
             }
             let mut stream = session.stream_on(link);
-            session.run_on(server, &mut stream, (&commands, epoch), (wakes, false));
+            session.run_on(server, &mut stream, &commands, epoch, wakes, false);
             self.legs.push(Leg { stream, pieces: pieces.into(), is_paused: false });
         }
         Sent::All

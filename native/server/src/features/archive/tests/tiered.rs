@@ -45,7 +45,7 @@ impl Node {
             cloud: tier.map(|it| it as _),
             ..Options::new(DIR, Arc::new(self.disk.clone()))
         };
-        let summary = at_start(&archive, Target::Latest, &options, 0);
+        let summary = at_start(&archive, Target::Latest, &options, 0, |_| false);
         summary.map(|it| it.remote_bytes).map_err(|error| error.to_string())
     }
 }

@@ -21,12 +21,12 @@ use super::checkpoint::Checkpoint;
 use super::operation::{FlushStep, Name, Operation, decode_rejected};
 use super::{check_session, with_patience};
 use crate::execution::once::attempt::PREFIX as ONCE_PREFIX;
+use crate::features::feed::consumers;
+use crate::features::replication::export::summary::key_name;
+use crate::features::search::definitions;
 use crate::node::context::{Fault, Rerun};
 use crate::node::server::Server;
-use crate::state::export::summary::key_name;
-use crate::state::feed::consumers;
 use crate::state::groups::expiry::has_expiry_events;
-use crate::state::search::definitions;
 
 /// The keys that are scanned, and fetched from disk, together.
 const STEP_KEYS: usize = 256;

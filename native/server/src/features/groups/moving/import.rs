@@ -17,12 +17,15 @@ use super::flushes::Flushes;
 use super::operation::{Name, Operation, encode_rejected};
 use super::{check_session, with_patience};
 use crate::base::clock::wall_clock_us;
+use crate::features::feed::Feed;
+use crate::features::feed::consumers;
+use crate::features::feed::consumers::Consumer;
+use crate::features::feed::cursor::Signer;
 use crate::features::groups::capacity::{Demand, admit};
+use crate::features::search::Search;
+use crate::features::search::definitions;
 use crate::node::context::{Fault, Outcome};
 use crate::node::server::Server;
-use crate::state::feed::consumers::{self, Consumer};
-use crate::state::feed::cursor::Signer;
-use crate::state::search::definitions;
 
 /// The reserved key of [`Progress`].
 const KEY: &[u8] = b"move progress";
@@ -197,7 +200,7 @@ impl Import {
         Ok(Demand {
             data,
             evictable_bytes: data.bytes,
-            search_bytes: server.search().growth_for(&keys)?,
+            search_bytes: Search::of(server).growth_for(&keys)?,
         })
     }
 
@@ -247,7 +250,7 @@ impl Import {
         server.wait_for_commit(server.engine().written())?;
         self.check(server)?;
         let began = time::now();
-        while server.search().backlog_keys() > MAX_SEARCH_BACKLOG
+        while Search::of(server).backlog_keys() > MAX_SEARCH_BACKLOG
             && time::since(began) < SEARCH_TIMEOUT
         {
             thread::sleep(SEARCH_INTERVAL);
@@ -343,7 +346,7 @@ impl Import {
         if key.space == server.engine().reserved_space() && locked.exists(&key)? {
             return Ok(None);
         }
-        server.search().note_moved_key(server.engine(), key.space, key.bytes);
+        Search::of(server).note_moved_key(server.engine(), key.space, key.bytes);
         locked.put(&key, meta, image)?;
         // The write has happened, so a version that cannot be read is no error.
         let version = locked.stored_version(&key).ok();
@@ -368,7 +371,7 @@ impl Import {
         let position = position.map_err(|error| format!("cannot read the log: {error}"))?;
         let cursor = Signer::of(server.engine()).sign(&position, false);
         with_patience(server, |access| {
-            server.feed().lease(access, position.address());
+            Feed::of(server).lease(access, position.address());
             add_consumers(access, &self.consumers, &cursor)
         })?;
         Ok(cursor)
@@ -407,8 +410,8 @@ fn adopt_search_indexes(server: &Server, access: &mut Access<'_>, stored: &[u8])
         [] => access.acquire(&key)?.delete(&key)?,
         _ => access.acquire(&key)?.put(&key, string::meta(0), stored)?,
     }
-    server.search().note_definitions_changed();
-    server.search().tend();
+    Search::of(server).note_definitions_changed();
+    Search::of(server).start_indexer_if_needed();
     Ok(())
 }
 

@@ -4,6 +4,7 @@ use super::*;
 use crate::features::groups::capacity::{Verdict, allow_eviction, check_capacity, demand_of};
 use crate::features::groups::survey::Measurement;
 use crate::features::groups::tend_groups;
+use crate::features::search::Search;
 
 /// What a plan would hear about the upper slots.
 fn verdict(pair: &Pair, source: usize) -> Verdict {
@@ -91,10 +92,10 @@ fn a_move_stops_before_the_search_indexes_are_full() {
         store.write("FT.CREATE i SCHEMA v VECTOR FLAT 6 TYPE FLOAT32 DIM 256 DISTANCE_METRIC L2");
     }
     (0..1200).for_each(|n| pair.stores[0].write(&format!("HSET {{a}}{n} v {n:01024}")));
-    wait_until!(pair.stores[0].server.search().memory().bytes() > 1200 << 10);
+    wait_until!(Search::of(&pair.stores[0].server).memory().bytes() > 1200 << 10);
     pair.stores[1].server.engine().set_max_memory(2 << 20);
     assert!(matches!(verdict(&pair, 0), Verdict::Refused(it) if it.contains("search")));
     run_until_it_waits(&mut pair, 0, "for search indexes");
-    wait_until!(pair.stores[1].server.search().backlog_keys() == 0);
-    assert!(!pair.stores[1].server.search().memory().is_full());
+    wait_until!(Search::of(&pair.stores[1].server).backlog_keys() == 0);
+    assert!(!Search::of(&pair.stores[1].server).memory().is_full());
 }
