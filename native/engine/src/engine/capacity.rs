@@ -44,7 +44,7 @@ impl Engine {
         let budget = self.disk().budget();
         // Only a tier that can upload paces writers. The hints of its segments stay on the disk.
         let tier = core.storage.remote().offload();
-        let is_offloading = tier.is_some_and(|tier| tier.pace(core, &budget).1.is_some());
+        let is_offloading = tier.is_some_and(|tier| tier.pace(core, &budget).headroom.is_some());
         let hints = more.name_bytes + more.keys * HINT_ENTRY_BYTES;
         let needed =
             if is_offloading { hints.max(more.bytes.min(budget.unit)) } else { hints + more.bytes };

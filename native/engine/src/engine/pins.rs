@@ -39,6 +39,6 @@ impl Engine {
     /// The first address of the open segment. A pin at or after it holds nothing yet.
     pub fn open_segment_start(&self) -> Lsn {
         let log = &self.core().log;
-        log.segments.start(log.open_segment().0)
+        log.segments.start(log.open_segment().number)
     }
 }

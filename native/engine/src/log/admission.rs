@@ -4,6 +4,7 @@
 //! with one atomic load. A writer that would pass it must wait while compaction can free space, and
 //! is refused when compaction cannot, or has taken too long.
 
+use std::ops::Range;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -223,7 +224,7 @@ impl Admission {
         &self,
         tier: Tier,
         len: u64,
-        (from, to): (u64, u64),
+        Range { start: from, end: to }: Range<u64>,
         writes: impl FnOnce() -> u64,
     ) -> Result<(), WriteError> {
         if to <= self.limit(tier) {
@@ -459,7 +460,7 @@ mod tests {
     }
 
     fn ask(admission: &Admission, tier: Tier, len: u64, writes: u64) -> Result<(), WriteError> {
-        admission.admit(tier, len, (1000, 1000 + len), || writes)
+        admission.admit(tier, len, 1000..1000 + len, || writes)
     }
 
     #[test]

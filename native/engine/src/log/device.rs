@@ -164,16 +164,20 @@ impl Device {
         count.fetch_add(1, Relaxed);
     }
 
-    /// How many frames may be in flight, and how long a write takes now.
-    pub(super) fn depth(&self) -> (usize, Duration) {
+    /// How many frames may be in flight.
+    pub(super) fn depth(&self) -> usize {
         let state = self.0.lock();
-        let depth = match state.is_slow() {
+        match state.is_slow() {
             false => 1,
             true if !is_active(self.1.last_at()) => MAX_DEPTH,
             true if state.is_queueing(state.average) => 1,
             true => MAX_DEPTH - 1,
-        };
-        (depth, state.average)
+        }
+    }
+
+    /// How long a write takes now.
+    pub(super) fn latency(&self) -> Duration {
+        self.0.lock().average
     }
 
     /// Whether background work has to go in small steps, because commits share the disk with it. If
@@ -255,16 +259,16 @@ mod tests {
         let fast = Device::default();
         write(&fast, 50, 4096, 150);
         write(&fast, 50, 1 << 20, 5_000);
-        assert_eq!(fast.depth().0, 1);
+        assert_eq!(fast.depth(), 1);
         let slow = Device::default();
         write(&slow, 50, 4096, 1_000);
-        assert_eq!(slow.depth().0, 3);
+        assert_eq!(slow.depth(), 3);
         slow.note_cold_read();
-        assert_eq!(slow.depth().0, 2);
+        assert_eq!(slow.depth(), 2);
         write(&slow, 20, 4096, 3_000);
-        assert_eq!(slow.depth().0, 1);
+        assert_eq!(slow.depth(), 1);
         write(&slow, 300, 4096, 1_000);
-        assert_eq!(slow.depth().0, 3);
+        assert_eq!(slow.depth(), 3);
     }
 
     #[test]

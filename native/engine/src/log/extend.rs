@@ -19,8 +19,9 @@ pub(crate) struct Extension<'a> {
     /// The new tag and expiry.
     pub tag: u8,
     pub expiry_ms: u64,
-    /// An overwrite within the value: its offset and the new bytes.
-    pub within: (usize, &'a [u8]),
+    /// Bytes that replace those at this offset of the value.
+    pub overwrite: &'a [u8],
+    pub overwrite_at: usize,
     /// Bytes to append to the value.
     pub more: [&'a [u8]; 2],
 }
@@ -41,14 +42,15 @@ impl Log {
         let old = unsafe { RecordRef::new(at) }.header();
         let (key_len, value_len) = (old.key_len as usize, old.value_len as usize);
         let longer = value_len + with.more.iter().map(|more| more.len()).sum::<usize>();
-        let (from, to) = (old.total_len(), total_len(key_len, longer));
-        let (place, different) = with.within;
-        let may = to <= MAX_EXTENDED && place + different.len() <= value_len;
-        if !may
+        let old_len = old.total_len();
+        let new_len = total_len(key_len, longer);
+        let Extension { overwrite, overwrite_at, .. } = *with;
+        let fits = new_len <= MAX_EXTENDED && overwrite_at + overwrite.len() <= value_len;
+        if !fits
             || !self.reservation.extend(
                 &claim,
-                with.address + from,
-                to - from,
+                with.address + old_len,
+                new_len - old_len,
                 self.limit(Tier::Write),
             )
         {
@@ -57,21 +59,25 @@ impl Log {
         claim.count_updated();
         let (value_len, tag, expiry_ms) = (longer as u32, with.tag, with.expiry_ms);
         let header = crate::format::record::Header { value_len, tag, expiry_ms, ..old }.encode();
-        // SAFETY: the record has just been given the `to - from` bytes after it. `claim` excludes
+        // SAFETY: the record has just been given the `new_len - old_len` bytes after it. `claim` excludes
         // the committer, and the caller's lock excludes other writers and readers. The overwrite
         // lies within the value, as checked above.
         unsafe {
             std::ptr::copy_nonoverlapping(header[4..].as_ptr(), at.add(4), HEADER - 4);
             let value = at.add(HEADER + key_len);
-            std::ptr::copy_nonoverlapping(different.as_ptr(), value.add(place), different.len());
+            std::ptr::copy_nonoverlapping(
+                overwrite.as_ptr(),
+                value.add(overwrite_at),
+                overwrite.len(),
+            );
             let mut end = value.add(old.value_len as usize);
             for more in with.more {
                 std::ptr::copy_nonoverlapping(more.as_ptr(), end, more.len());
                 end = end.add(more.len());
             }
-            let padding = to as usize - HEADER - key_len - longer;
+            let padding = new_len as usize - HEADER - key_len - longer;
             std::ptr::write_bytes(end, 0, padding);
         }
-        Some(to)
+        Some(new_len)
     }
 }

@@ -55,7 +55,7 @@ impl Log {
         let number = frame.address >> shift;
         // Any frame may hold deletions, so all use the deletion limit, which leaves compaction its
         // share.
-        let span = (tail.address.min(frame.address), frame.end());
+        let span = tail.address.min(frame.address)..frame.end();
         let is_next = frame.address <= tail.segment_end + BLOCK;
         let admit = || self.admission.admit(Tier::Delete, frame.len, span, || self.client_writes());
         if is_next && admit().is_err() {

@@ -194,6 +194,15 @@ pub(crate) struct Log {
     async_share: AsyncShare,
 }
 
+/// The segment that is written to.
+pub(crate) struct OpenSegment {
+    pub number: u64,
+    /// How many segment sizes it covers.
+    pub span: u32,
+    /// In bytes.
+    pub used: u64,
+}
+
 impl Log {
     /// A log whose frames end at `mark`, and that continues at `tail`.
     pub(crate) fn new(
@@ -292,18 +301,18 @@ impl Log {
 
     /// Writes that needed no record of their own, since the store was opened.
     pub(crate) fn coalesced(&self) -> u64 {
-        self.reservation.counts().1
+        self.reservation.counts().updated
     }
 
     /// Records appended since the store was opened, without those received from a leader.
     pub(crate) fn records(&self) -> u64 {
-        self.reservation.counts().0
+        self.reservation.counts().appended
     }
 
     /// All writes since the store was opened.
     pub(crate) fn writes(&self) -> u64 {
-        let (appended, updated) = self.reservation.counts();
-        appended + updated
+        let counts = self.reservation.counts();
+        counts.appended + counts.updated
     }
 
     pub(crate) fn durability(&self) -> Durability {
@@ -352,10 +361,10 @@ impl Log {
         HeldTail { reservation: &self.reservation, tail }
     }
 
-    /// The segment that is written to, how many segment sizes it covers, and its used bytes.
-    pub(crate) fn open_segment(&self) -> (u64, u32, u64) {
+    pub(crate) fn open_segment(&self) -> OpenSegment {
         let tail = self.lock_tail();
-        (tail.segment, tail.span, tail.frames_end() - self.segments.start(tail.segment))
+        let used = tail.frames_end() - self.segments.start(tail.segment);
+        OpenSegment { number: tail.segment, span: tail.span, used }
     }
 
     pub(crate) fn is_stopping(&self) -> bool {

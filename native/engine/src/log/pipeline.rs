@@ -33,7 +33,7 @@ pub(crate) struct Delegation {
 impl Committer {
     /// How many writes of frames may be in flight now.
     pub(crate) fn depth(&self) -> usize {
-        let (depth, _) = self.log.device.depth();
+        let depth = self.log.device.depth();
         let is_awaited = self.log.durability == Durability::Quorum;
         let can_overlap =
             || self.current.as_ref().is_some_and(|(_, it)| self.writer.accepts(&**it));

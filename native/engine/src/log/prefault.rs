@@ -107,7 +107,7 @@ impl Log {
         addresses: Range<u64>,
         act: impl FnOnce(&Buffer, Range<usize>),
     ) -> u64 {
-        let number = self.open_segment().0;
+        let number = self.open_segment().number;
         let (start, memory) = (self.segments.start(number), self.segments.memory(number));
         let Some(Memory::Buffer(buffer)) = memory.as_deref() else { return 0 };
         let from = addresses.start.next_multiple_of(self.segments.granule()).max(start);

@@ -218,13 +218,21 @@ impl<const SHORT: u64> Reservation<SHORT> {
         self.writers[writer].appended.load(Ordering::Relaxed)
     }
 
-    /// Records appended by all writers, and records updated in place.
-    pub(crate) fn counts(&self) -> (u64, u64) {
-        self.writers.iter().fold((0, 0), |(appended, updated), writer| {
-            let get = |count: &AtomicU64| count.load(Ordering::Relaxed);
-            (appended + get(&writer.appended), updated + get(&writer.updated))
-        })
+    pub(crate) fn counts(&self) -> Counts {
+        let mut counts = Counts { appended: 0, updated: 0 };
+        for writer in &*self.writers {
+            counts.appended += writer.appended.load(Ordering::Relaxed);
+            counts.updated += writer.updated.load(Ordering::Relaxed);
+        }
+        counts
     }
+}
+
+/// The records of all writers.
+pub(crate) struct Counts {
+    pub appended: u64,
+    /// In place.
+    pub updated: u64,
 }
 
 /// Bytes of the log that one writer alone may write, until this is dropped.

@@ -13,22 +13,27 @@ use crate::format::record::segment_header::MAX_COVERED;
 /// A segment reuses another's memory if at most so many writes like its first would fill it.
 const LARGE_WRITES: u64 = 4096;
 
+pub(super) struct NextSegment {
+    pub id: u64,
+    pub span: u64,
+}
+
 impl Log {
-    /// The id and the span of the segment that `len` bytes of records would begin.
-    pub(super) fn next_segment(&self, tail: &Tail, len: u64) -> (u64, u64) {
+    /// The segment that `len` bytes of records would begin.
+    pub(super) fn next_segment(&self, tail: &Tail, len: u64) -> NextSegment {
         let size = self.segments.size();
         // A segment that never gets a frame never gets a file, and would be missing when the store
         // is opened again: its id is used instead of the next one.
         let is_unused =
             tail.is_unused(size.trailing_zeros()) && self.segments.file(tail.segment).is_none();
         let id = if is_unused { tail.segment } else { tail.segment + u64::from(tail.span) };
-        (id, (BLOCK + FRAME_HEADER + len).div_ceil(size))
+        NextSegment { id, span: (BLOCK + FRAME_HEADER + len).div_ceil(size) }
     }
 
     /// Begins a new segment with space for `len` bytes of records.
     pub(super) fn roll(&self, tail: &mut Tail, len: u64) -> Result<(), WriteError> {
         let shift = self.segments.size().trailing_zeros();
-        let (id, span) = self.next_segment(tail, len);
+        let NextSegment { id, span } = self.next_segment(tail, len);
         let unused = id == tail.segment;
         if span << shift > MAX_COVERED {
             return Err(WriteError::TooLarge);

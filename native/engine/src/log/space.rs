@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ferric_runtime::sync::Mutex;
 
+use super::rolling::NextSegment;
 use super::{Log, Tail, Tier};
 use crate::Lsn;
 use crate::format::error::{Failure, WriteError};
@@ -19,9 +20,15 @@ const MAJORITY_TIMEOUT_MS: u64 = 30_000;
 /// Detects that the durable position has stalled for lack of space.
 #[derive(Default)]
 pub(super) struct StallDetector {
-    /// The stalled position, and since when in steady milliseconds.
-    since: Mutex<Option<(Lsn, u64)>>,
+    stall: Mutex<Option<Stall>>,
     is_overdue: AtomicBool,
+}
+
+#[derive(Clone, Copy)]
+struct Stall {
+    position: Lsn,
+    /// By the steady clock.
+    since_ms: u64,
 }
 
 impl Log {
@@ -53,13 +60,13 @@ impl Log {
     /// As if they were appended now. Compaction works for them as it would then.
     pub(crate) fn request_space(&self, tier: Tier, len: u64) -> Result<(), WriteError> {
         let tail = self.lock_tail();
-        let span = (tail.address, self.end_of(&tail, len));
+        let span = tail.address..self.end_of(&tail, len);
         self.admission.admit(tier, len, span, || self.client_writes())
     }
 
     /// Where the log would end after `len` more bytes of records.
     pub(super) fn end_of(&self, tail: &Tail, len: u64) -> u64 {
-        if tail.fits(len) || self.next_segment(tail, len).0 == tail.segment {
+        if tail.fits(len) || self.next_segment(tail, len).id == tail.segment {
             return tail.address + len;
         }
         tail.segment_end + BLOCK + FRAME_HEADER + len
@@ -92,9 +99,9 @@ impl Log {
         len: u64,
         is_spill: bool,
     ) -> Result<(), WriteError> {
-        let span = (tail.address, self.end_of(tail, len));
-        if !is_spill || span.1 > self.admission.spill_limit() {
-            self.admission.admit(tier, len, span, || self.client_writes())?;
+        let end = self.end_of(tail, len);
+        if !is_spill || end > self.admission.spill_limit() {
+            self.admission.admit(tier, len, tail.address..end, || self.client_writes())?;
         }
         match !is_spill && self.is_behind(tail, len) || !self.has_runway(tail, len) {
             true if self.overdue().is_some() => Err(WriteError::Full),
@@ -107,7 +114,7 @@ impl Log {
         if tail.fits(len) {
             return true;
         }
-        let (id, span) = self.next_segment(tail, len);
+        let NextSegment { id, span } = self.next_segment(tail, len);
         // An open segment whose opening frame has found no space has no file yet either.
         let start = self.segments.start(if self.lacks_frames(tail) { tail.segment } else { id });
         let needed = self.segments.start(id + span) - start;
@@ -133,12 +140,13 @@ impl Log {
         let (durable, is_stuck) = (self.durable(), self.admission.is_stuck());
         let is_waiting = is_stuck || self.is_shared() && !self.follows() && self.undurable() > 0;
         let timeout_ms = if is_stuck { STUCK_TIMEOUT_MS } else { MAJORITY_TIMEOUT_MS };
-        let mut since = self.standstill.since.lock();
-        let unmoved = since.filter(|(position, _)| *position == durable);
-        *since = is_waiting.then(|| unmoved.unwrap_or((durable, now_ms)));
-        let is_overdue = since.is_some_and(|(_, at_ms)| now_ms.saturating_sub(at_ms) >= timeout_ms);
+        let mut stall = self.standstill.stall.lock();
+        let unmoved = stall.filter(|it| it.position == durable);
+        *stall =
+            is_waiting.then(|| unmoved.unwrap_or(Stall { position: durable, since_ms: now_ms }));
+        let is_overdue = stall.is_some_and(|it| now_ms.saturating_sub(it.since_ms) >= timeout_ms);
         self.standstill.is_overdue.store(is_overdue, Ordering::Release);
-        drop(since);
+        drop(stall);
         if let Some(why) = self.overdue() {
             self.durability_waiters.fail(&Failure(why.into()));
             self.space_waiters.release(durable);

@@ -129,15 +129,15 @@ impl Writer {
     /// How long the next frame should still gather writes. Frames that are evenly spaced keep each
     /// write's wait short, whereas those that start together would also end together.
     pub(super) fn time_to_next(&self) -> Duration {
-        let (depth, latency) = self.log.device.depth();
+        let depth = self.log.device.depth();
         let age = self.flights.back().map_or(Duration::MAX, |last| time::since(last.began));
-        (latency / (depth as u32 + 1)).saturating_sub(age)
+        (self.log.device.latency() / (depth as u32 + 1)).saturating_sub(age)
     }
 
     /// How long to wait for a write before looking for new frames again.
     pub(super) fn poll_interval(&self) -> Duration {
         let age = self.flights.back().map_or(Duration::ZERO, |last| time::since(last.began));
-        self.log.device.depth().1.max(age) / POLLS_PER_WRITE
+        self.log.device.latency().max(age) / POLLS_PER_WRITE
     }
 
     /// Starts to write a run, in a segment that ends at the address `limit`. [`Writer::finish`]

@@ -1,10 +1,25 @@
 //! Divides the space that is left among the tiers of writes. Arithmetic only.
 //!
 //! ```text
-//!  ◀──────────────────────────────── space that is left ───────────────────────────────▶
-//!  │ slack: all writes │ pops, trims │ tombstones │   pages   │ new bases │ compaction │
-//!                      ◀──────── one unit ────────▶ two units   see below   three units
+//!  ◀──────────────────────────────────────── capacity ─────────────────────────────────────────▶
+//!  ◀──── stored: segment files ─────▶◀───────────── pool: free space and held files ───────────▶
+//!  │ frames         │ empty blocks   │ reserve files, with the runway │ free                    │
+//!           position▲   allocated_end▲
+//!                   ◀────────────── left, less the hints that have yet to be written ──────────▶
+//!                   ◀──────── slack ────────▶◀───────────────────── reserve ───────────────────▶
+//!                   │ wanted │ spare slack   │ pops, tombstones │ pages │ new bases │ compaction │
+//!                                            ◀──── one unit ────▶2 units  see below   3 units
 //! ```
+//!
+//! | Quantity | Meaning |
+//! |---|---|
+//! | wanted | The largest write that is waiting |
+//! | comfortable | Space is *tight* while the spare slack is less than this |
+//! | end | The address up to which a [`Tier`] may write: `position`, and its share of `left` |
+//! | floor | An end that deletions get from the reserve when compaction has nothing left to do |
+//! | runway | The held files that cover the writes between two measurements |
+//! | peak | The most space that new bases need at a time. It sizes their part of the reserve |
+//! | level | `pool + allocated_end`, which grows only when space is freed |
 //!
 //! A unit is a segment, or less on a disk that holds only a few. Compaction gets three: one for its
 //! output, one because the log takes its space a whole segment at a time, and one for hints. Their
@@ -77,7 +92,8 @@ pub(crate) struct Measurement {
     /// The disk is measured again as soon as a writer reaches its limit.
     pub is_watched: bool,
     /// Bytes that the running compaction round plans to write, and has written.
-    pub round: (u64, u64),
+    pub round_planned: u64,
+    pub round_written: u64,
     /// The pool is only known as far as it was probed.
     pub probed: bool,
     /// The largest write that is waiting, and the last tier that has one which does not fit.
@@ -102,6 +118,19 @@ pub(crate) struct Budget {
     comfortable: u64,
 }
 
+/// In bytes of records.
+#[derive(Clone, Copy)]
+pub(crate) struct CopyLimits {
+    /// What a round of compaction should copy at most.
+    pub per_round: u64,
+    /// What a single input may have.
+    pub per_segment: u64,
+}
+
+impl CopyLimits {
+    pub(crate) const NONE: CopyLimits = CopyLimits { per_round: u64::MAX, per_segment: u64::MAX };
+}
+
 impl Budget {
     pub(crate) fn of(measured: Measurement) -> Budget {
         let Measurement { segment_size, pool, stored, .. } = measured;
@@ -109,7 +138,7 @@ impl Budget {
         let unit = segment_size.min(capacity / UNIT_PART);
         let mut budget = Budget { measured, unit, ..Budget::default() };
         // A round has its own part of the reserve; what it needs beyond that is set aside now.
-        let (planned, written) = measured.round;
+        let Measurement { round_planned: planned, round_written: written, .. } = measured;
         let round =
             planned.min(budget.with_hints(unit)) as i64 - planned.saturating_sub(written) as i64;
         let hints = budget.with_hints(measured.unhinted) - measured.unhinted;
@@ -275,8 +304,7 @@ impl Budget {
         }
     }
 
-    /// Maximum bytes of records that a round should copy, and that a single segment may have.
-    pub(crate) fn copy_limits(&self) -> (u64, u64) {
+    pub(crate) fn copy_limits(&self) -> CopyLimits {
         let own = self.with_hints(self.measured.segment_size) as i64;
         let at_hand = self.measured.pool as i64 - (self.margin() - self.small_checkpoint()) as i64;
         let space = |more: i64| at_hand.min(own + more.max(0));
@@ -284,7 +312,10 @@ impl Budget {
         // values. It must not rule out all of those segments.
         let typical = scale(space(self.beside_compaction()).max(0) as u64, 4, 5);
         let single = self.records_in(space(self.beside_compaction()));
-        (self.records_in(space(self.slack() / 2)), single.max(typical))
+        CopyLimits {
+            per_round: self.records_in(space(self.slack() / 2)),
+            per_segment: single.max(typical),
+        }
     }
 
     /// Whether a new segment can be begun and `live` bytes of the current one be copied.
@@ -435,7 +466,7 @@ mod tests {
             let pool = pool - (allocated_end - before.position) - hints;
             let hint = SEGMENT * 9 / 10;
             let after = Measurement { pool, position, allocated_end, hint, ..before };
-            assert!(Budget::of(after).copy_limits().1 >= SEGMENT, "pool {pool}");
+            assert!(Budget::of(after).copy_limits().per_segment >= SEGMENT, "pool {pool}");
         }
     }
 
@@ -470,7 +501,12 @@ mod tests {
     fn a_round_does_not_change_the_slack_while_it_writes() {
         let slack = |written| {
             let measured = with_pool(10 * SEGMENT - written);
-            Budget::of(Measurement { round: (3 * SEGMENT, written), ..measured }).slack()
+            Budget::of(Measurement {
+                round_planned: 3 * SEGMENT,
+                round_written: written,
+                ..measured
+            })
+            .slack()
         };
         assert_eq!([slack(SEGMENT), slack(3 * SEGMENT)], [slack(0); 2]);
     }

@@ -29,6 +29,15 @@ const MAX_FAILURES: usize = 1 << 16;
 const MAX_SINGLE_IMAGE: u64 = 64 << 20;
 const IMAGE_MEMORY_PART: u64 = 8;
 
+/// How uploads affect writers.
+#[derive(Default)]
+pub(crate) struct Pace {
+    /// They are about to free local space, so a full disk is no reason to refuse a write.
+    pub is_offloading: bool,
+    /// The bytes that writers may add before they have to wait for that.
+    pub headroom: Option<u64>,
+}
+
 /// Moves merged segments off the local disk, and reads from them there.
 pub(crate) trait Offload: Any + Send + Sync {
     /// Takes over the fetcher's read of a remote segment, and finishes it on another thread.
@@ -58,9 +67,7 @@ pub(crate) trait Offload: Any + Send + Sync {
     /// The work that compaction should do so that segments can leave.
     fn demand(&self, core: &Core, budget: &Budget) -> Demand;
 
-    /// Whether uploads are about to free local space, so that a full disk is no reason to refuse
-    /// a write; and how many bytes writers may add before they have to wait for that.
-    fn pace(&self, core: &Core, budget: &Budget) -> (bool, Option<u64>);
+    fn pace(&self, core: &Core, budget: &Budget) -> Pace;
 
     /// Reports compaction's state: its inputs that await removal, the size of the checkpoints, and
     /// whether it has more work.

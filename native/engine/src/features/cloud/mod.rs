@@ -33,7 +33,7 @@ use crate::log::Files;
 use crate::log::remote_file::RemoteFile;
 use crate::store::core::Core;
 use crate::store::disk_budget::Budget;
-use crate::store::offload::{Demand, Offload};
+use crate::store::offload::{Demand, Offload, Pace};
 use crate::store::stats::CloudStats;
 use block_cache::BlockCache;
 use client::Signal;
@@ -161,8 +161,9 @@ impl Offload for Cloud {
         }
     }
 
-    fn pace(&self, core: &Core, budget: &Budget) -> (bool, Option<u64>) {
-        self.write_pace(core, budget)
+    fn pace(&self, core: &Core, budget: &Budget) -> Pace {
+        let (is_offloading, headroom) = self.write_pace(core, budget);
+        Pace { is_offloading, headroom }
     }
 
     fn compacted(&self, retired: &[u64], checkpoint_bytes: u64, is_compacting: bool) {

@@ -11,7 +11,7 @@ use super::statistics::{SegmentInfo, SegmentStats};
 use crate::base::sort::{sort_by, sort_by_key};
 use crate::format::address::Region;
 use crate::format::record::frame::BLOCK;
-use crate::store::disk_budget::DEFAULT_GARBAGE_PERMILLE;
+use crate::store::disk_budget::{CopyLimits, DEFAULT_GARBAGE_PERMILLE};
 
 /// Limits of one round: its inputs, and the data copied and read, in segment sizes.
 const MAX_INPUTS: usize = 8;
@@ -77,8 +77,7 @@ impl Effort {
 /// The purpose and limits of a round.
 pub(crate) struct Goal<'g> {
     pub effort: Effort,
-    /// Bytes of records that the round should copy at most, and that a single input may have.
-    pub copy: (u64, u64),
+    pub copy: CopyLimits,
     /// If given, only these segments are considered.
     pub only: Option<&'g HashSet<u64>>,
     /// Addresses of segments whose values take more space to rewrite than a round may use.
@@ -94,7 +93,7 @@ pub(super) fn choose(
 ) -> Vec<SegmentInfo> {
     let is_usable = |known: &SegmentInfo| is_usable(stats, goal, excluded, known);
     let usable: Vec<SegmentInfo> = stats.known.iter().copied().filter(is_usable).collect();
-    let round = |candidates| limited(stats, goal.copy.0, candidates);
+    let round = |candidates| limited(stats, goal.copy.per_round, candidates);
     let (chosen, is_blocked) = match goal.effort {
         Effort::Tight { min_garbage, is_blocked, .. } => {
             (by_garbage(stats, &usable, min_garbage, is_blocked), is_blocked)
@@ -132,7 +131,7 @@ pub(super) fn is_usable(
 ) -> bool {
     !excluded.contains(&known.number)
         && goal.only.is_none_or(|only| only.contains(&known.number))
-        && Estimate::of(stats, known).copy <= goal.copy.1
+        && Estimate::of(stats, known).copy <= goal.copy.per_segment
         && !matches!(goal.effort, Effort::Tight { horizon, .. }
             if known.region == Region::Log && known.has_chains() && known.start >= horizon)
 }

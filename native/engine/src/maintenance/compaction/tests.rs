@@ -27,6 +27,7 @@ use crate::keyspace::shard::Space;
 use crate::maintenance::recovery;
 use crate::maintenance::sweep::{Precision, sweep_table};
 use crate::store::access::{Access, Source};
+use crate::store::disk_budget::CopyLimits;
 
 mod concurrent;
 mod copying;
@@ -118,7 +119,7 @@ impl Store {
     }
 
     fn round(&mut self, effort: Effort) -> Result<bool, CompactionError> {
-        let (copy, costly) = ((u64::MAX, u64::MAX), &Default::default());
+        let (copy, costly) = (CopyLimits::NONE, &Default::default());
         match self.compactor.plan(&Goal { effort, copy, only: None, costly }) {
             Planned::Round(plan) => {
                 self.compactor.run(*plan, &self.checkpointer, false).map(|()| true)

@@ -1,7 +1,7 @@
 //! The disk budget: the one place that decides which writes may use the remaining space.
 //!
 //! A log needs space to free space. This module measures the disk ten times a second and after each
-//! step of compaction, divides what is left ([`Budget`]), and gives the log its limits
+//! step of compaction, divides what is left (`store/disk_budget.rs`, which draws the quantities), and gives the log its limits
 //! (`log/admission.rs`). It also holds the reserve as files (`log/reserve.rs`) and hands them out.
 //! Further files cover the writes that are admitted between two measurements (`log/runway.rs`).
 //! `maintain/reclaim.rs` acts on the result.
@@ -21,6 +21,7 @@ use crate::format::record::frame::BLOCK;
 use crate::log::{Files, Grant, TIERS, Tier};
 use crate::store::core::Core;
 use crate::store::disk_budget::{Budget, MAX_SPACE_BYTES, Measurement};
+use crate::store::offload::Pace;
 use crate::store::options::Options;
 use crate::store::stats::Stats;
 use estimate::default_runway;
@@ -62,19 +63,46 @@ struct Layout {
     consumed: u64,
 }
 
+/// The running round of compaction.
+#[derive(Clone, Copy)]
+struct Round {
+    planned_bytes: u64,
+    /// [`Files::merged_bytes`] when it began.
+    merged_before: u64,
+}
+
+/// The runway that a recent long write has needed.
+#[derive(Clone, Copy)]
+struct LongRunway {
+    bytes: u64,
+    needed_at: Instant,
+}
+
+/// The space that rewriting the values with deltas needs at a time.
+#[derive(Clone, Copy)]
+pub(crate) struct Peak {
+    pub bytes: u64,
+    /// The end of the log when that was found.
+    pub position: u64,
+}
+
+#[derive(Clone, Copy)]
+struct Measured {
+    budget: Budget,
+    volume: Volume,
+}
+
 struct State {
     /// The last answer of the file system.
     volume: Volume,
     probe: Option<Probe>,
     /// Size of a hint for one segment.
     hint: u64,
-    /// Bytes that the running round plans to write, and [`Files::merged_bytes`] when it began.
-    round: Option<(u64, u64)>,
+    round: Option<Round>,
     paced: bool,
-    /// The runway that a recent long write has needed, and when it last did.
-    long_runway: Option<(u64, Instant)>,
-    /// See [`Disk::set_peak`] and [`Disk::hold_writes`].
-    peak: Option<(u64, u64)>,
+    long_runway: Option<LongRunway>,
+    peak: Option<Peak>,
+    /// See [`Disk::hold_writes`].
     holds_writes: bool,
     /// See [`Budget::last_resort`].
     floors: [u64; TIERS],
@@ -83,7 +111,7 @@ struct State {
 impl State {
     /// Bytes that the running round has yet to write.
     fn unwritten(&self, files: &Files) -> u64 {
-        let end = self.round.map_or(0, |(planned, from)| from + planned);
+        let end = self.round.map_or(0, |it| it.merged_before + it.planned_bytes);
         end.saturating_sub(files.merged_bytes.load(Ordering::Relaxed))
     }
 }
@@ -96,7 +124,7 @@ pub(crate) struct Disk {
     /// Held while measuring, and while reserve files are created or removed.
     state: Mutex<State>,
     /// The last result, for callers that must not wait for the file system.
-    last: Mutex<(Budget, Volume)>,
+    last: Mutex<Measured>,
 }
 
 impl Disk {
@@ -120,7 +148,7 @@ impl Disk {
             files,
             holds_reserve: options.maintenance,
             state: Mutex::new(state),
-            last: Mutex::new((Budget::default(), volume)),
+            last: Mutex::new(Measured { budget: Budget::default(), volume }),
         };
         disk.refresh();
         Arc::new(disk)
@@ -134,8 +162,8 @@ impl Disk {
         let mut budget = self.measure(&mut state);
         let now_ms = self.core.time.steady_ms();
         let cloud = self.core.storage.remote().offload().filter(|_| self.holds_reserve);
-        let (is_offloading, headroom) =
-            cloud.map_or((false, None), |it| it.pace(&self.core, &budget));
+        let Pace { is_offloading, headroom } =
+            cloud.map(|it| it.pace(&self.core, &budget)).unwrap_or_default();
         log.admission.grant(&Grant {
             is_offloading,
             headroom,
@@ -153,7 +181,7 @@ impl Disk {
         };
         log.runway.grant(budget.measured.allocated_end, runway);
         budget.measured.blocked = log.admission.blocked();
-        *self.last.lock() = (budget, state.volume);
+        *self.last.lock() = Measured { budget, volume: state.volume };
         drop(state);
         log.release_stalled(now_ms);
         budget
@@ -165,10 +193,10 @@ impl Disk {
         let log = &self.core.log;
         let longest = log.runway.take_longest();
         let is_unused = || self.layout().allocated_end >= log.position();
-        state.long_runway.take_if(|(_, at)| log.admission.is_abandoned(*at) && is_unused());
-        let before = state.long_runway.map_or(0, |(len, _)| len);
+        state.long_runway.take_if(|it| log.admission.is_abandoned(it.needed_at) && is_unused());
+        let before = state.long_runway.map_or(0, |it| it.bytes);
         if longest > default_runway(&state.volume, log.segments.size()) && longest >= before {
-            state.long_runway = Some((longest, time::now()));
+            state.long_runway = Some(LongRunway { bytes: longest, needed_at: time::now() });
             if longest > before {
                 let budget = self.measure(state);
                 self.grow_reserve(&budget, budget.round_bound(state.unwritten(&self.files)));
@@ -178,7 +206,7 @@ impl Disk {
 
     /// The result of the last measurement.
     pub(crate) fn budget(&self) -> Budget {
-        self.last.lock().0
+        self.last.lock().budget
     }
 
     fn layout(&self) -> Layout {
@@ -237,7 +265,7 @@ impl Disk {
         let changed = self.core.image_space(self.core.collections.objects().heap.changed());
         // Everything logged since the segment statistics were taken may be deltas.
         let peak =
-            state.peak.map_or(changed, |(peak, at)| peak + log.position().saturating_sub(at));
+            state.peak.map_or(changed, |it| it.bytes + log.position().saturating_sub(it.position));
         Budget::of(Measurement {
             segment_size: size,
             pool: (free + held).min(known) - promised,
@@ -248,7 +276,7 @@ impl Disk {
             segments: layout.segments,
             used: layout.used,
             runway: match state.long_runway {
-                Some((len, _)) => len,
+                Some(long) => long.bytes,
                 None => default_runway(&state.volume, size).min(RUNWAY_FILES * size),
             },
             unhinted: layout.unhinted,
@@ -259,7 +287,8 @@ impl Disk {
             has_pages: self.core.collections.pages().may_exist(),
             holds_writes: state.holds_writes,
             is_watched: self.holds_reserve,
-            round: state.round.map_or((0, 0), |(planned, from)| (planned, merged_bytes - from)),
+            round_planned: state.round.map_or(0, |it| it.planned_bytes),
+            round_written: state.round.map_or(0, |it| merged_bytes - it.merged_before),
             probed: state.probe.is_some(),
             wanted: log.admission.wanted(),
             blocked: log.admission.blocked(),
@@ -276,9 +305,8 @@ impl Disk {
         self.state.lock().paced = paced;
     }
 
-    /// Sets the space that rewriting the values with deltas needs at a time, and the end of the log
-    /// when that was found. With `None` the reserve covers all of them.
-    pub(crate) fn set_peak(&self, peak: Option<(u64, u64)>) {
+    /// With `None` the reserve covers all values with deltas.
+    pub(crate) fn set_peak(&self, peak: Option<Peak>) {
         self.state.lock().peak = peak;
     }
 
@@ -289,7 +317,8 @@ impl Disk {
 
     /// Sets space aside for a round that will write about `bytes`, until [`Disk::end_round`].
     pub(crate) fn begin_round(&self, bytes: u64) {
-        self.state.lock().round = Some((bytes, self.files.merged_bytes.load(Ordering::Relaxed)));
+        let merged_before = self.files.merged_bytes.load(Ordering::Relaxed);
+        self.state.lock().round = Some(Round { planned_bytes: bytes, merged_before });
         let budget = self.refresh();
         let bytes = budget.round_bound(bytes);
         self.files.spares_free_space.store(!budget.has_free(bytes), Ordering::Release);
@@ -440,7 +469,7 @@ impl Disk {
 
     /// Adds the disk metrics. `garbage` is the bytes that compaction could free.
     pub(crate) fn add_to(&self, stats: &mut Stats, garbage: u64) {
-        let (budget, volume) = *self.last.lock();
+        let Measured { budget, volume } = *self.last.lock();
         let admission = &self.core.log.admission;
         stats.cloud =
             self.core.storage.remote().offload().and_then(|cloud| cloud.stats(&self.core, &budget));

@@ -83,6 +83,9 @@ impl Worker {
     /// Whether uploads are about to free local space.
     pub(super) fn expects_uploads(&self) -> bool {
         let core = &*self.shared.core;
-        core.storage.remote().offload().is_some_and(|cloud| cloud.pace(core, &self.disk.budget()).0)
+        core.storage
+            .remote()
+            .offload()
+            .is_some_and(|cloud| cloud.pace(core, &self.disk.budget()).is_offloading)
     }
 }

@@ -87,14 +87,20 @@ impl Erasure {
     }
 }
 
+pub(super) struct Requested {
+    boundary: Boundary,
+    progress: Progress,
+}
+
 impl Maintainer {
     /// See [`crate::Engine::erase_before`].
     pub(crate) fn erase_before(&self, boundary: Boundary) -> Progress {
         let mut state = self.state.lock();
-        state.erasure.take_if(|(known, _)| *known != boundary);
+        state.erasure.take_if(|it| it.boundary != boundary);
         let is_stopped = state.ended || self.core.log.failure().is_some();
         self.wake.notify_one();
-        match &state.erasure.get_or_insert((boundary, Progress::Waiting(Awaited::Maintenance))).1 {
+        let progress = Progress::Waiting(Awaited::Maintenance);
+        match &state.erasure.get_or_insert(Requested { boundary, progress }).progress {
             Progress::Done => Progress::Done,
             _ if is_stopped => Progress::Failed("the store has failed or is closed".into()),
             progress => progress.clone(),
@@ -105,7 +111,7 @@ impl Maintainer {
 impl Worker {
     /// Takes a step of the latest erasure, if there is one.
     pub(super) fn continue_erasure(&mut self) {
-        let Some(boundary) = self.shared.state.lock().erasure.as_ref().map(|it| it.0) else {
+        let Some(boundary) = self.shared.state.lock().erasure.as_ref().map(|it| it.boundary) else {
             return;
         };
         let known = self.erasure.take().filter(|it| it.boundary == boundary);
@@ -117,8 +123,8 @@ impl Worker {
             });
             erasure.has_work = matches!(progress, Progress::Compacting { .. });
             let mut state = self.shared.state.lock();
-            if let Some(latest) = state.erasure.as_mut().filter(|it| it.0 == boundary) {
-                latest.1 = progress;
+            if let Some(latest) = state.erasure.as_mut().filter(|it| it.boundary == boundary) {
+                latest.progress = progress;
             }
         }
         self.erasure = Some(erasure);

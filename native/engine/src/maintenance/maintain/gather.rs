@@ -8,16 +8,23 @@ use std::collections::BTreeSet;
 
 use super::Worker;
 use crate::maintenance::compaction::{CompactionError, Scatter};
+use crate::maintenance::disk::Peak;
 use crate::store::disk_budget::Budget;
 
 /// State kept between steps of compaction.
 #[derive(Default)]
 pub(super) struct Gather {
-    /// The last scan of the chains, with the end of the log and the bytes of values with deltas at
-    /// that time.
-    scan: Option<(Scatter, [u64; 2])>,
+    scan: Option<Scan>,
     /// A gathering is under way.
     is_active: bool,
+}
+
+/// The last scan of the chains.
+struct Scan {
+    scatter: Scatter,
+    /// The end of the log, and the bytes of values with deltas, at that time.
+    position: u64,
+    changed_bytes: u64,
 }
 
 impl Worker {
@@ -30,18 +37,20 @@ impl Worker {
             }
             return budget;
         }
-        let now = [core.log.position(), core.collections.objects().heap.changed()];
+        let position = core.log.position();
+        let changed_bytes = core.collections.objects().heap.changed();
         let is_exact = budget.blocked().is_some() || self.is_gathering();
         let tolerated = if is_exact { 0 } else { budget.unit / 2 };
-        let is_current = |then: &[u64; 2]| (0..2).all(|at| then[at].abs_diff(now[at]) <= tolerated);
-        if self.gather.scan.as_ref().is_some_and(|(_, then)| is_current(then))
-            || !self.resolver.is_done(core)
-        {
+        let is_current = |scan: &Scan| {
+            scan.position.abs_diff(position) <= tolerated
+                && scan.changed_bytes.abs_diff(changed_bytes) <= tolerated
+        };
+        if self.gather.scan.as_ref().is_some_and(is_current) || !self.resolver.is_done(core) {
             return budget;
         }
         let scatter = Scatter::scan(core);
-        self.disk.set_peak(Some((scatter.peak(), now[0])));
-        self.gather.scan = Some((scatter, now));
+        self.disk.set_peak(Some(Peak { bytes: scatter.peak(), position }));
+        self.gather.scan = Some(Scan { scatter, position, changed_bytes });
         self.disk.refresh()
     }
 
@@ -49,7 +58,7 @@ impl Worker {
     /// the reserve without releasing anything.
     pub(super) fn costly_segments(&self, budget: &Budget) -> BTreeSet<u64> {
         let scan = self.gather.scan.as_ref();
-        scan.map(|(it, _)| it.costlier_than(budget.round_base_bytes())).unwrap_or_default()
+        scan.map(|it| it.scatter.costlier_than(budget.round_base_bytes())).unwrap_or_default()
     }
 
     pub(super) fn is_gathering(&self) -> bool {
@@ -75,7 +84,7 @@ impl Worker {
             self.current_budget();
         }
         let mut written = 0;
-        for next in self.gather.scan.iter().flat_map(|(scatter, _)| &scatter.rewrites) {
+        for next in self.gather.scan.iter().flat_map(|it| &it.scatter.rewrites) {
             match self.compactor.rewrite(next) {
                 Ok(true) => written += next.bytes.max(1),
                 // A value that cannot be rewritten only keeps its own segments.
@@ -92,7 +101,7 @@ impl Worker {
     }
 
     fn is_worth_gathering(&self, budget: &Budget) -> bool {
-        let Some((scatter, _)) = &self.gather.scan else { return false };
+        let Some(Scan { scatter, .. }) = &self.gather.scan else { return false };
         budget.scattered() > 0
             || scatter.excess > budget.unit / 2
             || !self.costly_segments(budget).is_empty()

@@ -4,6 +4,7 @@ use std::slice;
 
 use super::Worker;
 use crate::base::probe::mark;
+use crate::log::OpenSegment;
 
 /// The segment's size divided by this must be used, so that small stores keep their one file.
 const MIN_USED_DIVISOR: u64 = 4;
@@ -16,7 +17,8 @@ impl Worker {
     /// if it has not.
     pub(super) fn seal_idle_garbage(&mut self) -> bool {
         let core = &*self.shared.core;
-        let (now_ms, (number, _, used)) = (core.time.local_ms(), core.log.open_segment());
+        let now_ms = core.time.local_ms();
+        let OpenSegment { number, used, .. } = core.log.open_segment();
         if now_ms.abs_diff(self.early_seal_ms) < core.tuning.early_seal_interval_ms
             || used < core.log.segments.size() / MIN_USED_DIVISOR
         {

@@ -7,6 +7,7 @@ use ferric_runtime::random::HashSet;
 use super::{Done, Worker};
 use crate::format::address::is_in_log;
 use crate::maintenance::compaction::{CompactionError, Effort, Goal, Planned};
+use crate::store::disk_budget::CopyLimits;
 use crate::store::seal::seal_corrupt;
 
 /// Manual compaction releases its inputs when they are this many segments, and as large as the
@@ -100,8 +101,7 @@ impl Worker {
         let only = Some(segments);
         let goal = |copy, costly| Goal { effort, copy, only, costly };
         let Planned::Round(plan) = self.compactor.plan(&goal(budget.copy_limits(), &costly)) else {
-            if matches!(self.compactor.plan(&goal((u64::MAX, u64::MAX), &none)), Planned::Round(_))
-            {
+            if matches!(self.compactor.plan(&goal(CopyLimits::NONE, &none)), Planned::Round(_)) {
                 // A pin may have moved between the two plans, so space need not be the cause.
                 let limited = goal(budget.copy_limits(), &costly);
                 if matches!(self.compactor.plan(&limited), Planned::Round(_)) {

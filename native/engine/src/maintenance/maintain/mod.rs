@@ -5,6 +5,7 @@
 //! Failures are counted in the metrics and retried with backoff.
 
 mod demote;
+mod effort;
 mod erase;
 mod gather;
 mod idle;
@@ -26,7 +27,7 @@ use crate::log::Files;
 use crate::log::counters::Counters;
 use crate::maintenance::checkpoint::{Checkpointer, TakenCheckpoint};
 use crate::maintenance::compaction;
-use crate::maintenance::compaction::{Boundary, Compactor, Control};
+use crate::maintenance::compaction::{Compactor, Control};
 use crate::maintenance::disk::Disk;
 use crate::store::core::Core;
 use crate::store::damage::CorruptionMonitor;
@@ -99,7 +100,7 @@ struct State {
     /// Callbacks of requests for a full compaction.
     merges: Vec<Done>,
     /// The latest erasure.
-    erasure: Option<(Boundary, Progress)>,
+    erasure: Option<erase::Requested>,
     /// A write waits for disk space.
     space_wanted: bool,
     /// The committer has ended: nothing is written any more.

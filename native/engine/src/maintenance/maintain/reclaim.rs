@@ -8,12 +8,13 @@ use ferric_io::platform::trim_memory;
 use ferric_runtime::{thread, time};
 
 use super::Worker;
+use super::effort::Situation;
 use super::release_pins::Yielded;
 use crate::format::address::is_in_log;
 use crate::format::record::frame::BLOCK;
 use crate::keyspace::live::Share;
-use crate::log::Tier;
-use crate::maintenance::compaction::{CompactionError, Effort, Goal, Plan, Planned};
+use crate::log::{OpenSegment, Tier};
+use crate::maintenance::compaction::{CompactionError, Goal, Plan, Planned};
 use crate::store::disk_budget::{Budget, DEFAULT_GARBAGE_PERMILLE};
 
 /// Some file systems show the space of removed files late. Nothing is refused for this long.
@@ -46,16 +47,23 @@ pub(super) struct Reclaim {
     writes: Option<u64>,
     horizon: u64,
     /// The end of the log, and when it was first seen there.
-    end: (u64, u64),
+    end: u64,
+    end_seen_ms: u64,
     /// Segments have been sealed or compacted since the heap was last trimmed.
     pub needs_trim: bool,
     /// Consecutive checks that found nothing while clients wrote, and so may have missed a
     /// deletion.
     disturbed: u32,
-    /// The level that the disk should reach after a release, and until when to wait for that.
-    awaited: Option<(u64, Instant)>,
+    awaited: Option<LateSpace>,
     /// When segments were last released without a checkpoint, if none has been taken since.
     pub without_checkpoint: Option<Instant>,
+}
+
+/// The space of released files that the file system has yet to show.
+struct LateSpace {
+    /// The level that the disk should reach.
+    level: u64,
+    deadline: Instant,
 }
 
 impl Worker {
@@ -66,8 +74,9 @@ impl Worker {
         if self.reclaim.writes.replace(writes) != Some(writes) {
             self.reclaim.horizon = log.position();
         }
-        if self.reclaim.end.0 != log.position() {
-            self.reclaim.end = (log.position(), self.shared.core.time.local_ms());
+        if self.reclaim.end != log.position() {
+            self.reclaim.end = log.position();
+            self.reclaim.end_seen_ms = self.shared.core.time.local_ms();
         }
         let budget = self.current_budget();
         let mut progress = self.step(&budget);
@@ -112,7 +121,7 @@ impl Worker {
     }
 
     pub(super) fn idle_ms(&self) -> u64 {
-        self.shared.core.time.local_ms().saturating_sub(self.reclaim.end.1)
+        self.shared.core.time.local_ms().saturating_sub(self.reclaim.end_seen_ms)
     }
 
     fn is_idle(&self) -> bool {
@@ -147,28 +156,22 @@ impl Worker {
         let frees_memory = self.is_idle() && all_fits;
         if frees_memory && !budget.is_tight() && self.seal_idle_garbage() {
             // The log has moved on, but the store is still idle.
-            self.reclaim.end.0 = self.shared.core.log.position();
+            self.reclaim.end = self.shared.core.log.position();
         }
         let tuning = self.shared.core.tuning;
-        // Copying competes for the disk with the reads of data that is not in memory.
-        let may_spare = !all_fits
-            && self.idle_ms() < tuning.sparing_ms
-            && budget.affords(tuning.slack_to_wait_bytes.max(budget.measured.stored));
-        let effort = match budget.blocked() {
-            _ if !budget.is_tight() && demand.is_over_limit => Effort::Normal,
-            _ if is_dormant => Effort::Dormant,
-            _ if !budget.is_tight() && frees_memory => Effort::Idle,
-            _ if !budget.is_tight() && may_spare => Effort::Sparing,
-            _ if !budget.is_tight() && budget.affords(tuning.slack_to_wait_bytes) => {
-                Effort::Patient
-            }
-            _ if !budget.is_tight() => Effort::Normal,
-            blocked => Effort::Tight {
-                min_garbage: budget.min_garbage(),
-                is_blocked: blocked.is_some(),
-                horizon: self.reclaim.horizon,
-            },
+        let situation = Situation {
+            is_tight: budget.is_tight(),
+            is_blocked: budget.blocked().is_some(),
+            min_garbage: budget.min_garbage(),
+            horizon: self.reclaim.horizon,
+            is_over_local_limit: demand.is_over_limit,
+            is_dormant,
+            frees_memory,
+            competes_with_reads: !all_fits && self.idle_ms() < tuning.sparing_ms,
+            has_room_to_wait: budget.affords(tuning.slack_to_wait_bytes),
+            has_room_to_double: budget.affords(budget.measured.stored),
         };
+        let effort = situation.effort();
         let (copy, costly) = (budget.copy_limits(), &self.costly_segments(budget));
         let goal = Goal { effort, copy, only: None, costly };
         let planned = match self.compactor.plan(&goal) {
@@ -210,8 +213,8 @@ impl Worker {
             _ if is_blocked => {
                 // Space that has come back since the measurement may allow a round after all.
                 let now = self.disk.refresh();
-                let has_grown =
-                    now.copy_limits().1 > budget.copy_limits().1 || now.blocked().is_none();
+                let has_grown = now.copy_limits().per_segment > budget.copy_limits().per_segment
+                    || now.blocked().is_none();
                 if has_grown { Progress::Pending } else { self.last_reserves(budget) }
             }
             _ => Progress::Finished,
@@ -230,7 +233,7 @@ impl Worker {
         let is_sealing = unsealed.count() > 1 + self.failed_seals.len()
             && (!log.needs_opening_frame() || budget.affords_new_segment(0));
         let disk = &self.disk;
-        self.reclaim.awaited.take_if(|it| time::now() > it.1 || disk.level() >= it.0);
+        self.reclaim.awaited.take_if(|it| time::now() > it.deadline || disk.level() >= it.level);
         let is_expected = is_sealing
             || self.reclaim.awaited.is_some()
             || core.keyspace.spaces().uncounted.load(Ordering::Relaxed) > 0
@@ -258,18 +261,17 @@ impl Worker {
         outcome.map_or(Progress::Prevented, |()| Progress::Worked)
     }
 
-    /// The open segment's number, span, used bytes and live data.
-    pub(super) fn open_segment(&self) -> (u64, u32, u64, Share) {
+    /// The live data of a segment.
+    pub(super) fn live_share(&self, number: u64) -> Share {
         let core = &*self.shared.core;
-        let (number, span, used) = core.log.open_segment();
-        let state = core.log.segments.state(number);
-        (number, span, used, core.shares(state.as_slice()).pop().unwrap_or_default())
+        core.shares(core.log.segments.state(number).as_slice()).pop().unwrap_or_default()
     }
 
     /// Starts a new segment if the open one may have garbage, so that it can be compacted.
     fn leave_open_segment(&self, budget: &Budget) -> bool {
         let log = &self.shared.core.log;
-        let (number, _, used, live) = self.open_segment();
+        let OpenSegment { number, used, .. } = log.open_segment();
+        let live = self.live_share(number);
         // Live bytes are estimated by size class: between 3/4 and 3/2 of the real value.
         let garbage = used.saturating_sub(BLOCK + live.bytes / 3 * 2);
         let threshold = if budget.blocked() == Some(Tier::Write) { budget.unit / 8 } else { 0 };
@@ -286,11 +288,9 @@ impl Worker {
     /// more is written.
     fn leave_large_garbage(&self, budget: &Budget) {
         let log = &self.shared.core.log;
-        if log.open_segment().1 == 1 {
-            return;
-        }
-        let (number, span, used, live) = self.open_segment();
-        let is_garbage = span > 1 && used > log.segments.size() && live.bytes < used / 4;
+        let OpenSegment { number, span, used } = log.open_segment();
+        let is_garbage =
+            span > 1 && used > log.segments.size() && self.live_share(number).bytes < used / 4;
         if is_garbage && budget.affords_new_segment(0) {
             log.leave(number);
         }
@@ -335,8 +335,8 @@ impl Worker {
         let is_pressed = budget.is_tight() || self.is_above_ceiling(&budget);
         let is_worth_it =
             !is_pressed || size <= budget.small_checkpoint() || size * CHECKPOINT_GAIN <= retired;
-        let may = is_worth_it && budget.affords_checkpoint(size, false);
-        if !may || self.checkpoint().is_err() {
+        let keeps_checkpoint = is_worth_it && budget.affords_checkpoint(size, false);
+        if !keeps_checkpoint || self.checkpoint().is_err() {
             self.release_without_checkpoint()?;
         }
         self.disk.end_round();
@@ -345,7 +345,8 @@ impl Worker {
         let expected = level + retired / 4;
         if budget.is_tight() && self.disk.level() < expected {
             self.checkpointer.reclaim_removed();
-            self.reclaim.awaited = Some((expected, time::now() + LATE_SPACE_TIMEOUT));
+            self.reclaim.awaited =
+                Some(LateSpace { level: expected, deadline: time::now() + LATE_SPACE_TIMEOUT });
         }
         Ok(())
     }

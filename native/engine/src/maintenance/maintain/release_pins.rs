@@ -51,7 +51,7 @@ impl Worker {
     pub(super) fn yield_pins(&mut self, goal: &Goal<'_>) -> Yielded {
         let core = &*self.shared.core;
         let (end, size) = (core.log.position(), core.log.segments.size());
-        let open = core.log.segments.start(core.log.open_segment().0);
+        let open = core.log.segments.start(core.log.open_segment().number);
         let Some(pinned) = core.retention.pins().lowest(&core.log).filter(|pinned| *pinned < open)
         else {
             return Yielded::Nothing;

@@ -12,6 +12,7 @@ use ferric_runtime::time;
 use super::Worker;
 use crate::base::probe::mark;
 use crate::format::address::is_in_log;
+use crate::log::OpenSegment;
 use crate::store::disk_budget::Budget;
 
 /// A store is written slowly if it logs less than a short file within this many idle periods.
@@ -20,11 +21,17 @@ const WINDOW_IDLE_PERIODS: u64 = 3;
 /// an early seal. This many may happen in a row.
 const MAX_BURST: u32 = 8;
 
+/// The period over which the rate of writes is judged.
+#[derive(Clone, Copy)]
+struct Window {
+    began: Instant,
+    logged_before: u64,
+}
+
 /// State kept between steps.
 #[derive(Default)]
 pub(super) struct Shrink {
-    /// When the current window began, and the bytes that had been logged by then.
-    window: Option<(Instant, u64)>,
+    window: Option<Window>,
     /// The live bytes at the end of the last window, if little has been logged since it began.
     quiet_live_bytes: Option<u64>,
     /// When the segments that were left are paid for, at one per interval.
@@ -58,21 +65,23 @@ impl Worker {
     fn watch_rate(&mut self) {
         let core = &*self.shared.core;
         let logged = core.log.counters.group_bytes.load(Ordering::Relaxed);
-        let (began, before) = *self.shrink.window.get_or_insert((time::now(), logged));
+        let next = Window { began: time::now(), logged_before: logged };
+        let Window { began, logged_before } = *self.shrink.window.get_or_insert(next);
         let window = Duration::from_millis(WINDOW_IDLE_PERIODS * core.tuning.idle_ms);
-        let is_slow = logged - before < core.tuning.initial_file_bytes;
+        let is_slow = logged - logged_before < core.tuning.initial_file_bytes;
         if is_slow && time::since(began) < window {
             return;
         }
         let live = || core.shares(&core.log.segments.states()).iter().map(|it| it.bytes).sum();
         self.shrink.quiet_live_bytes = is_slow.then(live);
-        self.shrink.window = Some((time::now(), logged));
+        self.shrink.window = Some(Window { began: time::now(), ..next });
     }
 
     fn leave_wasteful_segment(&mut self, live_bytes: u64) {
         let core = &*self.shared.core;
         let segments = &core.log.segments;
-        let (number, span, used, live) = self.open_segment();
+        let OpenSegment { number, span, used } = core.log.open_segment();
+        let live = self.live_share(number);
         // Copying at most the live data must free at least as much.
         let worthwhile = core.tuning.initial_file_bytes.max(live_bytes);
         let file_bytes =

@@ -276,7 +276,8 @@ impl Locked<'_, '_> {
             address: newest.address(),
             tag: meta.tag(),
             expiry_ms: meta.end_ms(),
-            within: (at, &bytes),
+            overwrite: &bytes,
+            overwrite_at: at,
             more: [&change_head(delta.len() as u32), delta],
         };
         let core = self.access.core;

@@ -19,7 +19,7 @@ fn half_dead(change: impl FnOnce(&mut Options)) -> Store {
 }
 
 fn planned_lanes(mut store: Store) -> usize {
-    let copy = (u64::MAX, u64::MAX);
+    let copy = CopyLimits::NONE;
     let goal = Goal { effort: Effort::Everything, copy, only: None, costly: &Default::default() };
     let Planned::Round(plan) = store.compactor.plan(&goal) else { panic!("no round") };
     plan.lanes.len()

@@ -11,6 +11,7 @@ use crate::format::record::total_len;
 use crate::keyspace::working_set::{Form, Item, Wanted};
 use crate::log::{Grant, SegmentState, TIERS};
 use crate::maintenance::compaction::{Compactor, Effort, Goal, Planned};
+use crate::store::disk_budget::CopyLimits;
 
 const NAME: &[u8] = b"key";
 const IMAGE_BYTES: usize = 100_000;
@@ -154,7 +155,7 @@ fn new_bases_do_not_make_each_other_due_again() {
 
     let options = Store::options(&store.disk, &store.clock, u64::MAX);
     let (core, files) = (Arc::clone(store.engine.core()), Arc::clone(store.engine.files()));
-    let (copy, costly) = ((u64::MAX, u64::MAX), &BTreeSet::new());
+    let (copy, costly) = (CopyLimits::NONE, &BTreeSet::new());
     let goal = Goal { effort: Effort::Normal, copy, only: None, costly };
     let planned = Compactor::new(core, files, Arc::default(), &options).plan(&goal);
     assert!(matches!(planned, Planned::Nothing));
