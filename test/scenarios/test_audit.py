@@ -15,3 +15,11 @@ def test_a_burst_of_events_reaches_the_log_whole(server):
     log = Path(store.log).read_text()
     assert log.count("audit: ran config set") == EVENTS
     assert log.count("audit: ran flushall") == 5
+
+
+def test_a_long_event_keeps_its_user_and_outcome(server):
+    store = server(audit="log").launch()
+    store.connect()("ACL", "SETUSER", "big", *(f"~pattern:{number}" for number in range(1000)))
+    store.stop()
+    (line,) = (it for it in Path(store.log).read_text().splitlines() if "ran acl setuser" in it)
+    assert 'user="default"' in line and line.endswith("outcome=ok")

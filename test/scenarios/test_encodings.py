@@ -4,7 +4,7 @@ import os
 import subprocess
 
 import pytest
-from support import TIMEOUT_S, Refused
+from support import HOST, TIMEOUT_S, Refused, wait_until
 
 pytestmark = pytest.mark.encodings
 
@@ -67,7 +67,11 @@ def differing(a, b, keys):
 
 
 def tool(store, *words):
-    subprocess.run([store.program, *map(str, words)], env=store.env, check=True, timeout=TIMEOUT_S)
+    """Returns its messages."""
+    command = [store.program, *map(str, words)]
+    return subprocess.run(
+        command, env=store.env, check=True, timeout=TIMEOUT_S, stderr=subprocess.PIPE, text=True
+    ).stderr
 
 
 @pytest.fixture(params=TARGETS)
@@ -95,7 +99,10 @@ def test_our_files_and_payloads_are_read(server, peer):
     store = server().launch()
     ours = store.connect()
     keys = fill(ours)
-    tool(store, "export", "-p", store.port, "--target", peer.target, peer.directory / "dump.rdb")
+    file = peer.directory / "dump.rdb"
+    messages = tool(store, "export", "-p", store.port, "--target", peer.target, file)
+    # The releases of Redis 8 that would misread the file refuse it instead.
+    assert ("can crash on 2 of the streams" in messages) == (peer.target != "redis8")
     theirs = peer.launch().connect()
     assert differing(ours, theirs, keys) == []
 
@@ -109,3 +116,18 @@ def test_our_files_and_payloads_are_read(server, peer):
     ambiguous = {f"stream:{length}" for length in AMBIGUOUS}
     assert refused == (set() if peer.target == "redis8" else ambiguous)
     assert differing(ours, theirs, set(keys) - refused) == []
+
+
+def test_a_replica_reads_all_without_a_setting(server, peer):
+    store = server(serve_replicas="on").launch()
+    ours, theirs = store.connect(), peer.launch().connect()
+    keys = fill(ours)
+    theirs("REPLICAOF", HOST, store.port)
+    wait_until("it has the snapshot", lambda: theirs("DBSIZE") == len(keys))
+    assert differing(ours, theirs, keys) == []
+
+    ours("FLUSHALL")
+    fill(ours)
+    ours("SET", "last", 1)
+    wait_until("it has the commands", lambda: theirs("EXISTS", "last"))
+    assert differing(ours, theirs, keys) == []

@@ -305,7 +305,7 @@ def test_a_long_delete_delay_is_no_failure_of_bgrewriteaof(server, tmp_path):
     client("BGREWRITEAOF")
     wait_until("it has ended", lambda: client.info()["aof_rewrite_in_progress"] == "0")
     assert client.info()["aof_last_bgrewrite_status"] == "ok"
-    assert states(client("FERRICSTORE.ERASE", "STATUS"))["this server"] == "blocked"
+    assert states(client("FERRICSTORE.ERASE", "STATUS"))["this server"] == "waiting"
 
 
 def test_only_an_archiver_that_deletes_gives_a_date(server, tmp_path):
@@ -324,3 +324,32 @@ def test_only_an_archiver_that_deletes_gives_a_date(server, tmp_path):
     archive.touch()
     client("SET", "key", 2)
     wait_until("it has no date", lambda: expiry().startswith("until archiving works"))
+
+
+def test_all_other_files_are_listed_or_counted(server, tmp_path):
+    (rdb_dir := tmp_path / "rdb").mkdir()
+    store = server(rdb_dir=rdb_dir).launch()
+    client = store.connect()
+    client.pipeline([("ACL", "SETUSER", "ann"), ("ACL", "SAVE"), ("ACL", "DELUSER", "ann")])
+    directory = Path(store.directory)
+    files = [directory / "reserve-copy.rdb", rdb_dir / "temp-7.rdb", rdb_dir / "dump.rdb.bak"]
+    for path in files:
+        path.write_text("old")
+    places = states(client("FERRICSTORE.ERASE", "NOW"))
+    assert {places[f"{it} on this server"] for it in (*files, directory / "users.acl")} == {"kept"}
+
+    for number in range(150):
+        (directory / f"dump-{number}.rdb").write_text("old")
+    assert "54 more files" in str(client("FERRICSTORE.ERASE", "NOW"))
+
+
+def test_a_standby_erases_the_users_that_its_source_has_deleted(server):
+    source, standby = server(serve_replicas="yes").launch(), server().launch()
+    writer, reader = source.connect(), standby.connect()
+    writer("ACL", "SETUSER", "markeruser1", "on", ">password")
+    reader("REPLICAOF", "127.0.0.1", source.port)
+    wait_until("it has the user", lambda: "markeruser1" in reader("ACL", "USERS"))
+    writer("ACL", "DELUSER", "markeruser1")
+    wait_until("the user is gone", lambda: "markeruser1" not in reader("ACL", "USERS"))
+    assert states(reader("FERRICSTORE.ERASE", "NOW"))["this server"] == "erased"
+    assert markers_in(standby.directory) == {}

@@ -207,28 +207,95 @@ def test_an_interrupted_cut_back_is_finished_after_redis_has_restarted(
     expect_read_only(store)
 
 
-def test_a_cut_back_is_refused_if_redis_lacks_keys(
+@pytest.mark.parametrize(
+    ("change", "cause"),
+    [
+        ("DEL lasting", "has 1 keys (1 with a TTL) in db0 instead of 2 keys (1 with a TTL)"),
+        ("DEL expiring", "has 1 keys (0 with a TTL) in db0"),
+        ("FUNCTION FLUSH", "differs in the function libraries shop"),
+        ("SET lasting 2", "is a writable replica with other data"),
+    ],
+)
+def test_a_cut_back_is_cancelled_if_redis_lacks_data(
+    server: Servers, redis: Callable[..., Process], change: str, cause: str
+) -> None:
+    store = server(serve_replicas="on").launch()
+    replica = redis("--replica-read-only", "no").launch()
+    library = "#!lua name=shop\nredis.register_function('f', function() end)"
+    store.connect().pipeline(
+        [("SET", "lasting", 1), ("SET", "expiring", 1, "EX", 9999), ("FUNCTION", "LOAD", library)]
+    )
+    attach(replica, store.port)
+    replica.client()(*change.split())
+    status, text = tool(store, "switchover", store.port, replica.port)
+    assert status == 2 and cause in text
+    assert replica.client().info()["role"] == "slave"
+    assert store.client()("INCR", "lasting") == 2
+
+
+def test_a_cut_back_is_refused_if_redis_has_skipped_a_command(
     server: Servers, redis: Callable[..., Process]
 ) -> None:
     store = server(serve_replicas="on").launch()
     replica = redis("--replica-read-only", "no").launch()
-    store.connect()("MSET", "kept", 1, "lost", 2)
+    store.connect()("RPUSH", "list", *range(9999))
     attach(replica, store.port)
-    replica.client()("DEL", "lost")
-    status, text = tool(store, "switchover", store.port, replica.port)
-    assert status == 2 and "has 1 keys without a TTL in db0 instead of 2" in text
-    assert replica.client().info()["role"] == "slave"
-    assert store.client()("INCR", "kept") == 2
-
-    # A command that fails there is skipped, and the numbers of keys agree.
-    replica.client()("LPUSH", "lost", 1)
-    store.client()("APPEND", "lost", 3)
-    store.client().pipeline([("HSET", "hash", "a", 1), ("WAIT", 1, 0)])
-    replica.client()("SET", "hash", 1)
-    store.client()("HSET", "hash", "b", 2)
+    replica.client()("SET", "list", 1)
+    store.client()("RPUSH", "list", 1)
     wait_until("it fails", lambda: replica.client().info()["unexpected_error_replies"] != "0")
     status, text = tool(store, "switchover", store.port, replica.port, "--dry-run")
     assert status == 2 and "has skipped commands" in text
+
+
+def test_a_cut_back_succeeds_while_keys_expire(
+    server: Servers, redis: Callable[..., Process]
+) -> None:
+    store = server(serve_replicas="on").launch()
+    replica = redis().launch()
+    store.connect().pipeline([("SET", key, 1, "PX", 1 + 4 * key) for key in range(5000)])
+    attach(replica, store.port)
+    assert tool(store, "switchover", store.port, replica.port)[0] == 0
+
+
+def test_a_second_run_reports_that_redis_has_restarted_without_the_data(
+    server: Servers, redis: Callable[..., Process]
+) -> None:
+    store = server(serve_replicas="on").launch()
+    replica = redis().launch()
+    store.connect()
+    attach(replica, store.port)
+    store.client()("INCR", "n")
+    status, text = tool(store, "switchover", store.port, replica.port)
+    assert status == 0 and "no append-only file" in text
+    replica.kill()
+    replica.launch().connect()
+    status, text = tool(store, "switchover", store.port, replica.port)
+    assert status == 2 and "has 0 keys where" in text
+
+
+def test_a_cut_back_is_refused_while_redis_is_paused(
+    server: Servers, redis: Callable[..., Process]
+) -> None:
+    store = server(serve_replicas="on").launch()
+    replica = redis().launch()
+    store.connect()
+    attach(replica, store.port)
+    replica.client()("CLIENT", "PAUSE", 1000 * TIMEOUT_S, "WRITE")
+    status, text = tool(store, "switchover", store.port, replica.port)
+    assert status == 2 and "CLIENT UNPAUSE" in text
+    store.client()("INCR", "n")
+
+
+def test_a_way_back_that_does_not_lead_to_the_successor_is_refused_before_the_fence(
+    server: Servers,
+) -> None:
+    old, new = (server(serve_replicas="on").launch() for _ in range(2))
+    old.connect()
+    attach(new, old.port)
+    for port in (old.port, free_port()):
+        status, text = tool(old, "switchover", old.port, new.port, "--follow", f"{HOST}:{port}")
+        assert status == 2 and "could not follow" in text
+        old.client()("INCR", "n")
 
 
 def test_a_cut_back_is_refused_if_redis_cannot_save(
@@ -271,6 +338,20 @@ def test_a_switchover_closes_the_clients_on_all_nodes_of_the_old_source(
     attach(new, nodes[0].port)
     assert tool(new, "switchover", nodes[0].port, new.port)[0] == 0
     for client in publishers + subscribers:
+        with pytest.raises(ConnectionError):
+            client.read()
+
+
+def test_a_message_to_the_old_source_is_refused_instead_of_lost(server: Servers) -> None:
+    old, new = (server(serve_replicas="on").launch() for _ in range(2))
+    old.connect()
+    attach(new, old.port)
+    assert tool(old, "switchover", old.port, new.port)[0] == 0
+    script = ("EVAL", "return redis.call('PUBLISH', 'news', 1)", 0)
+    for commands in ([("PUBLISH", "news", 1), ("GET", "key")], [script]):
+        client = old.client()
+        with pytest.raises((Refused, ConnectionError)):
+            client.pipeline(commands)
         with pytest.raises(ConnectionError):
             client.read()
 

@@ -2,6 +2,7 @@ defmodule FerricStore.Embedded.Export do
   @moduledoc "Exports of the whole store."
 
   use FerricStore.Embedded.Family, group: "Export"
+  require Logger
   alias FerricStore.Embedded
 
   @type error :: Embedded.error()
@@ -47,6 +48,8 @@ defmodule FerricStore.Embedded.Export do
     end
   end
 
-  defp summary(%{"keys" => keys, "libraries" => libraries, "left-out" => left_out}),
-    do: %{keys: keys, libraries: libraries, left_out: left_out}
+  defp summary(%{"keys" => keys, "libraries" => libraries, "left-out" => left_out} = reply) do
+    for warning <- Map.get(reply, "warnings", []), do: Logger.warning("export: " <> warning)
+    %{keys: keys, libraries: libraries, left_out: left_out}
+  end
 end

@@ -52,6 +52,10 @@ impl RedisFiles {
         })
     }
 
+    pub fn snapshot(&self) -> Option<&Path> {
+        self.snapshot.as_deref()
+    }
+
     /// The file that a save writes, if `save-rdb` is on.
     pub fn written(&self) -> Option<&Path> {
         self.snapshot.as_deref().filter(|_| self.is_written)

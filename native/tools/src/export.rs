@@ -127,7 +127,7 @@ fn parse(args: &[OsString]) -> Outcome<Option<Options>> {
             Source::Server(endpoint.into(), others, group)
         }
     };
-    let target = Target { flavor, has_modules };
+    let target = Target { flavor, has_modules, width: None };
     let request =
         Request { target, skips_unsupported, is_functions_only: false, is_keys_only: false };
     Ok(Some(Options { source, file, request, progress }))
@@ -142,9 +142,10 @@ pub(crate) fn run(args: &[OsString]) -> u8 {
         Err(error) => Err(Error::failed(error)),
     };
     match outcome {
-        Ok(Summary { keys, libraries, left_out, slots, group }) => {
+        Ok(Summary { keys, libraries, left_out, warnings, slots, group }) => {
             slots.iter().for_each(|slots| eprintln!("{}", describe(group, slots)));
             left_out.iter().for_each(|line| eprintln!("left out: {line}"));
+            warnings.iter().for_each(|line| eprintln!("warning: {line}"));
             eprintln!("exported {keys} keys and {libraries} function libraries");
             EXIT_OK
         }
@@ -171,7 +172,7 @@ fn export(options: &Options) -> Result<Summary, Error> {
     let sink = Metered { sink: sink.map_err(Error::failed)?, bytes: 0, progress };
     let (sink, parts) = (Joined(Arc::new(Mutex::new(Joiner::new(sink)))), parts(&options.source)?);
     let cannot_write = |error| Error::Failed(format!("cannot write: {error}"));
-    let mut total = Summary { keys: 0, libraries: 0, left_out: Vec::new(), slots: None, group: 0 };
+    let mut total = Summary::default();
     let mut covered = Vec::new();
     for (at, part) in parts.into_iter().enumerate() {
         let request = Request { is_keys_only: at > 0, ..options.request };
@@ -188,6 +189,7 @@ fn export(options: &Options) -> Result<Summary, Error> {
         (total.keys, total.libraries) =
             (total.keys + summary.keys, total.libraries + summary.libraries);
         total.left_out.extend(summary.left_out);
+        total.warnings.extend(summary.warnings);
         total.group = summary.group;
         covered.push(summary.slots.unwrap_or_else(SlotSet::all));
     }
@@ -323,13 +325,22 @@ fn summary_of(reply: &Value) -> Option<Summary> {
         Value::Integer(count) => u64::try_from(*count).ok(),
         _ => None,
     };
-    let left_out = items(field("left-out")?).iter().map(|line| text(line).into_owned()).collect();
+    let lines = |name| Some(items(field(name)?).iter().map(|it| text(it).into_owned()).collect());
+    let left_out = lines("left-out")?;
+    let warnings = lines("warnings").unwrap_or_default();
     let slots =
         field("slots").map_or(Some(None), |slots| SlotSet::of_text(&text(slots)).map(Some))?;
     // A group of release 0.2.0 is named after its lowest slot.
     let group = count("group").and_then(|id| id.try_into().ok());
     let group = group.or_else(|| slots.as_ref()?.first()).unwrap_or(0);
-    Some(Summary { keys: count("keys")?, libraries: count("libraries")?, left_out, slots, group })
+    Some(Summary {
+        keys: count("keys")?,
+        libraries: count("libraries")?,
+        left_out,
+        warnings,
+        slots,
+        group,
+    })
 }
 
 /// A writer that shows the number of bytes written as progress.

@@ -11,13 +11,18 @@ use ferric_io::OpenMode;
 
 use super::Files;
 
-pub(crate) const RESERVE_PREFIX: &str = "reserve-";
+const RESERVE_PREFIX: &str = "reserve-";
 /// A small file that is given up only after a flush. Releasing segments takes a new list of them,
 /// and by then another program may have taken the space of all other reserve files.
 const LAST_RESERVE: &str = "reserve-last";
 /// Its length is the segment size divided by this, up to the size of a list of 16,000 segments.
 const LAST_RESERVE_PART: u64 = 4;
 const MAX_LAST_RESERVE_BYTES: u64 = 1 << 20;
+
+pub(crate) fn is_reserve_file(name: &str) -> bool {
+    let is_numbered = |rest: &str| rest.parse::<u64>().is_ok();
+    name == LAST_RESERVE || name.strip_prefix(RESERVE_PREFIX).is_some_and(is_numbered)
+}
 
 impl Files {
     pub(crate) fn last_reserve_bytes(&self) -> u64 {

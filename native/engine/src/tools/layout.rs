@@ -44,7 +44,7 @@ pub fn is_auxiliary_file(name: &str) -> bool {
     is_temporary(name)
         || name == crate::maintenance::scrub::PROGRESS_FILE
         || name == EXTENT_FILE
-        || name.starts_with(crate::log::reserve::RESERVE_PREFIX)
+        || crate::log::reserve::is_reserve_file(name)
 }
 
 /// Whether a store may have a file of this name in its directory.

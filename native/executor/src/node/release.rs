@@ -1,9 +1,9 @@
 //! Closes the clients of a store whose writes have moved to another server, so that they connect
 //! again through their load balancer.
 //!
-//! One that returns too early leaves at its next `READONLY`. Publishers and subscribers never get
-//! that error, and a transaction's scripts get it only inside a reply. Those are therefore closed
-//! again for a while.
+//! A client that returns too early may never get a `READONLY` that makes it leave: it subscribes, or
+//! gets the error only inside a reply. Such clients are closed again for a while, and messages are
+//! refused meanwhile, because the subscribers have left.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -12,6 +12,7 @@ use ferric_commands::table;
 
 use crate::base::clock::steady_ms;
 use crate::node::server::Server;
+use crate::node::session::Session;
 use crate::state::clients::{Client, Transport};
 
 /// Longer than the health checks of a load balancer usually take to move.
@@ -36,6 +37,18 @@ impl Server {
         let clients = self.clients().list();
         let released = clients.iter().filter(|it| is_application(it) && Some(it.id) != spared);
         released.for_each(|client| client.dismiss());
+    }
+
+    /// Whether a message of this session would be lost to a release. If so, it closes the client.
+    pub fn turns_away_publisher(&self, session: &Session) -> bool {
+        let is_released = self.node.release.id.load(Relaxed) != 0
+            && self.current_release(steady_ms()) != 0
+            && is_application(session.client());
+        // The node of a forwarded client closes it.
+        if is_released && !session.forward.is_remote {
+            session.client().dismiss();
+        }
+        is_released
     }
 
     /// The ID of the release that is still being repeated, or 0.

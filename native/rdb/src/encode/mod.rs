@@ -41,7 +41,8 @@ const MAX_INTEGER: usize = 11;
 pub struct Writer {
     pub(crate) out: Vec<u8>,
     is_uncompressed: bool,
-    is_for_client: bool,
+    /// See [`Writer::take_is_unportable`].
+    pub(crate) is_unportable: bool,
     file: Option<Box<file::Output>>,
 }
 
@@ -51,14 +52,10 @@ impl Writer {
         Writer { out: Vec::with_capacity(capacity), is_uncompressed: true, ..Writer::default() }
     }
 
-    /// A writer of a payload that a client may take to any server.
-    pub fn for_client() -> Writer {
-        Writer { is_for_client: true, ..Writer::default() }
-    }
-
-    /// Whether it is one of [`Writer::for_client`].
-    pub fn is_for_client(&self) -> bool {
-        self.is_for_client
+    /// Whether a stream since the last call has a length that a server of the other
+    /// [width](crate::packed::listpack::Width) would misread.
+    pub fn take_is_unportable(&mut self) -> bool {
+        std::mem::take(&mut self.is_unportable)
     }
 
     /// A string.

@@ -146,6 +146,8 @@ impl StreamWriter {
         groups: impl ExactSizeIterator<Item = impl GroupSource>,
     ) {
         self.end_node();
+        // Servers of the other width refuse the latest form.
+        writer.is_unportable |= !self.is_portable && value_type != ValueType::StreamListpacks5;
         if !self.has_begun {
             self.begin(writer, value_type, self.count);
         }

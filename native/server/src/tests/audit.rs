@@ -77,7 +77,10 @@ fn events_name_their_object_and_outcome_but_no_secret() {
             "ACL SETUSER bob >secret ~pay:* <secret",
             "ran acl setuser 'bob' >(redacted) '~pay:*' <(redacted) outcome=ok",
         ),
-        ("ACL SETUSER bob secret", "failed acl setuser 'bob' (redacted) outcome=error error='ERR'"),
+        (
+            "ACL SETUSER bob secret",
+            "failed acl setuser (redacted) (redacted) outcome=error error='ERR'",
+        ),
         ("ACL DRYRUN bob AUTH secret", "ran acl dryrun 'bob' 'AUTH' (redacted) outcome=ok"),
         ("ACL DELUSER bob eve", "ran acl deluser 'bob' 'eve' outcome=ok result=1"),
         ("FLUSHALL NOW", "failed flushall 'NOW' outcome=error error='ERR syntax error'"),
@@ -103,10 +106,30 @@ fn a_failed_command_shows_no_misplaced_password() {
         &["REPLICAOF", "127.0.0.1", "secret"],
         &["FERRICSTORE.FOLLOW", "START", "redis://ann:secret@127.0.0.1", "secret"],
         &["CONFIG", "SET", "timeout", "requirepass", "secret", "x"],
+        &["CONFIG", "SET", "timeout", "5 requirepass secret"],
+        &["ACL", "SETUSER", "secret", "ann"],
+        &["ACL", "DELUSER", "default", "secret"],
+        &["FERRICSTORE.FOLLOW", "RESUME", "PASSWORD", "secret"],
+        &["FERRICSTORE.TOKEN", "CREATE", "ann", "secret"],
+        &["CLIENT", "KILL", "USER", "ann", "PASS", "secret"],
     ] {
         fixture.feed(&encode(&command.iter().map(|word| word.as_bytes()).collect::<Vec<_>>()));
         let text = texts(&fixture).concat();
         assert!(text.starts_with("failed ") && !text.contains("secret"), "{command:?}: {text}");
+    }
+}
+
+#[test]
+fn a_misplaced_password_that_causes_no_error_is_not_shown() {
+    let mut fixture = audited();
+    for command in [
+        "MIGRATE redis://ann:secret@127.0.0.1 1 missing 0 500",
+        "ACL SETUSER ann>secret",
+        "ACL DRYRUN default MIGRATE 127.0.0.1 1 k 0 5 AUTH ann secret",
+        "ACL DRYRUN default MIGRATE 127.0.0.1 1 k 0 5 KEYS k AUTH secret",
+    ] {
+        let text = events_of(&mut fixture, command).concat();
+        assert!(text.starts_with("ran ") && !text.contains("secret"), "{text}");
     }
 }
 

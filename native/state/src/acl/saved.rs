@@ -62,6 +62,16 @@ impl Acl {
         self.saved.lock().default.as_ref().map(|user| line(DEFAULT, user))
     }
 
+    /// Whether the file still has a user that has been deleted.
+    pub fn has_deleted_saved_user(&self) -> bool {
+        let saved = self.saved.lock().text.clone();
+        let text = text::decode(&saved).unwrap_or_default();
+        text.split(|byte| *byte == b'\n').any(|line| {
+            let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
+            words.next() == Some(b"user") && words.next().is_some_and(|it| self.find(it).is_none())
+        })
+    }
+
     /// The text that was last loaded or written, with the default user if it has lost that.
     pub fn saved_text(&self) -> Vec<u8> {
         let saved = self.saved.lock();

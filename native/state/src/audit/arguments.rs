@@ -14,6 +14,8 @@ const MAX_WORD_BYTES: usize = 1 << 10;
 const MAX_SHOWN_BYTES: usize = 32 << 10;
 
 const HIDDEN: &str = "(redacted)";
+/// The commands whose first argument is a host.
+const HOST_FIRST: [&str; 4] = ["migrate", "replicaof", "slaveof", "ferricstore.follow|start"];
 
 /// Printable text in quotes, followed by an ellipsis if it is cut.
 pub(super) fn quoted(word: &[u8]) -> String {
@@ -31,25 +33,21 @@ pub(super) fn of_command(entry: &CommandEntry, args: Args<'_>, is_valid: bool) -
         let is_listed = secrets.binary_search(&at).is_ok();
         let is_secret = match name {
             _ if is_token(arg) => return quoted(id_of_key(&key_of(arg)).as_bytes()),
-            "acl|setuser" if is_valid || at == 2 && is_plain_name(arg) => return rule(arg),
-            // After a failure, only what has the form of a name or a number is known to be harmless.
-            "migrate" if !is_valid => at > 2 || !is_plain_name(arg),
-            "replicaof" | "slaveof" | "ferricstore.follow|start" | "ferricstore.follow|switch"
-                if !is_valid =>
-            {
-                is_listed || !(at == first && is_plain_name(arg) || parse_i64(arg).is_some())
-            }
-            "acl|deluser" | "acl|getuser" => !is_valid && !is_plain_name(arg),
-            "acl|dryrun" if !is_valid => at > 2 || !is_plain_name(arg),
-            "ferricstore.token|revoke" => !is_id(arg),
-            "ferricstore.follow|start" if is_valid => {
-                ["password", "key"].iter().any(|option| is_option(args[at - 1], option))
-            }
+            _ if has_login(arg) || follows_login_word(name, &args[..at]) => true,
             "config|set" => match ferric_config::table::parameter(args[at - at % 2]) {
-                Some((_, setting)) => is_listed || setting.is_secret && at % 2 == 1,
+                Some((_, setting)) => at % 2 == 1 && (is_listed || setting.is_secret || !is_valid),
                 None => is_listed || !is_valid,
             },
-            "sentinel" => !is_valid && at > 2,
+            _ if !is_valid && may_carry_secret(name) => {
+                let is_host = at == first && HOST_FIRST.contains(&name) && is_plain_name(arg);
+                is_listed || !(is_host || is_short_number(arg))
+            }
+            // A rule that has lost its space becomes part of the name.
+            "acl|setuser" if at == 2 => arg.iter().any(|byte| b"><#".contains(byte)),
+            "acl|setuser" => return rule(arg),
+            "acl|deluser" | "acl|getuser" => false,
+            "ferricstore.token|revoke" => !is_id(arg),
+            "ferricstore.follow|start" => is_option(args[at - 1], "key"),
             // The first line names the library. Its code may contain anything.
             "function|load" => return quoted(arg.split(|it| *it == b'\n').next().unwrap_or(arg)),
             "function|restore" if at == 2 => return format!("({} bytes)", arg.len()),
@@ -60,6 +58,38 @@ pub(super) fn of_command(entry: &CommandEntry, args: Args<'_>, is_valid: bool) -
     let text = joined((first..args.len()).map(show));
     let has_secrets = !secrets.is_empty() || text.contains(HIDDEN);
     (text, has_secrets || args.iter().any(|arg| is_token(arg)))
+}
+
+/// Whether a command takes a secret, or is easily confused with one that does.
+fn may_carry_secret(name: &str) -> bool {
+    let container = name.split('|').next().unwrap_or(name);
+    let others = ["acl", "failover", "ferricstore.follow", "ferricstore.token", "sentinel"];
+    HOST_FIRST.contains(&name) || others.contains(&container) || name == "client|kill"
+}
+
+/// Whether an argument has a URL with a user or password.
+fn has_login(arg: &[u8]) -> bool {
+    memchr::memmem::find(arg, b"://").is_some_and(|at| arg[at..].contains(&b'@'))
+}
+
+/// Whether the next argument may be part of a login. `MIGRATE` takes one after `KEYS` for key names,
+/// and succeeds.
+fn follows_login_word(name: &str, earlier: Args<'_>) -> bool {
+    let is_at = |distance, words: &[&str]| {
+        earlier
+            .iter()
+            .nth_back(distance)
+            .is_some_and(|it| words.iter().any(|word| is_option(it, word)))
+    };
+    match name {
+        "migrate" | "acl|dryrun" => is_at(0, &["auth", "auth2"]) || is_at(1, &["auth", "auth2"]),
+        _ => name.starts_with("ferricstore.follow") && is_at(0, &["password"]),
+    }
+}
+
+/// A port or a database.
+fn is_short_number(arg: &[u8]) -> bool {
+    parse_i64(arg).is_some_and(|number| u16::try_from(number).is_ok())
 }
 
 /// Whether an argument looks like the name of a host or user, and not like a URL or an ACL rule.

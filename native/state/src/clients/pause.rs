@@ -39,8 +39,8 @@ struct State {
     held: Option<(Scope, u64)>,
     /// Keeps expired keys in the store for as long as `held` is set.
     expiry: Option<ExpiryHold>,
-    /// On a follower, the leader's pause and its end. It applies here when this node leads.
-    of_leader: Option<(Scope, u64)>,
+    /// On a follower, the end of the leader's pause. It applies here when this node leads.
+    of_leader: Option<u64>,
     /// This node has announced `held` as the leader, so the next leader decides when it ends.
     is_announced: bool,
     /// The waiting clients, in arrival order.
@@ -117,33 +117,33 @@ impl Pause {
         (until_ms > now_ms).then(|| (scope, until_ms - now_ms))
     }
 
-    /// The scope and end of the pause, which a leader tells its followers.
-    pub fn announce(&self, now_ms: u64) -> Option<(Scope, u64)> {
+    /// The end of the pause, which a leader tells its followers.
+    pub fn announce(&self, now_ms: u64) -> Option<u64> {
         if !self.is_active() {
             return None;
         }
         let mut state = self.state.lock();
-        let held = state.held.filter(|(_, until_ms)| *until_ms > now_ms);
-        state.is_announced = held.is_some();
-        held
+        let until_ms = state.held.map(|(_, until_ms)| until_ms).filter(|it| *it > now_ms);
+        state.is_announced = until_ms.is_some();
+        until_ms
     }
 
-    /// Notes what the leader has announced.
-    pub fn follow(&self, of_leader: Option<(Scope, u64)>) {
+    /// Notes what the leader has announced. A former leader may have missed all but the end.
+    pub fn follow(&self, until_ms: Option<u64>) {
         let mut state = self.state.lock();
-        let has_ended =
-            std::mem::replace(&mut state.of_leader, of_leader).is_some() && of_leader.is_none();
-        if has_ended && state.is_announced {
+        state.of_leader = until_ms;
+        if until_ms.is_none() && state.is_announced {
             state.end();
             self.wake_next(&mut state);
         }
     }
 
-    /// Continues the previous leader's pause, before this node serves as the leader.
+    /// Continues the previous leader's pause, before this node serves as the leader. That covers only
+    /// writes: a pause of all commands includes CLIENT UNPAUSE, and no restart would end it any more.
     pub fn take_over(&self, engine: &Engine) {
         let inherited = self.state.lock().of_leader.take();
-        if let Some((scope, until_ms)) = inherited {
-            self.begin(scope, until_ms);
+        if let Some(until_ms) = inherited {
+            self.begin(Scope::Writes, until_ms);
             self.hold_expiry(engine);
         }
     }
@@ -281,6 +281,17 @@ mod tests {
         assert_eq!(pause.admit(&mut second, &two, true, 4_700), Ok(()));
         drop(second);
         assert!(!pause.is_active());
+    }
+
+    #[test]
+    fn a_former_leader_ends_its_pause_although_it_missed_the_next_leaders() {
+        let pause = Pause::default();
+        pause.begin(Scope::Writes, 9_000);
+        pause.follow(None);
+        assert!(pause.is_in_effect(0), "a follower's own pause stays");
+        assert_eq!(pause.announce(0), Some(9_000));
+        pause.follow(None);
+        assert!(!pause.is_in_effect(0));
     }
 
     #[test]

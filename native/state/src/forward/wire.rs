@@ -240,7 +240,7 @@ messages! {
     32 Status {
         role: Role, leadership: u64, cluster: Added<u64>, takes_marks: Added,
         next_number: Added<u64>, libraries: Added<u64>, token: Added<u64>, settled: Added<LogPosition>,
-        paused_ms: Added<u64>, pauses_all: Added, release: Added<u64>
+        paused_ms: Added<u64>, release: Added<u64>
     }
     /// `left` is how many bytes of the round's commands are unanswered after these replies.
     /// With `is_streaming`, the last of them is continued by the next `Reply`.
@@ -384,7 +384,6 @@ mod tests {
                 token: Added(4),
                 settled: Added(LogPosition { frame: 2, address: 8192 }),
                 paused_ms: Added(500),
-                pauses_all: Added(true),
                 release: Added(6),
             },
             Message::Heartbeat {

@@ -46,20 +46,30 @@ fn differing(a: &Fields, b: &Fields) -> String {
     Vec::from_iter(names.into_iter().filter(|name| a.0.get(*name) != b.0.get(*name))).join(", ")
 }
 
-/// The rules of each user, without those that releases show differently.
+/// The rules of each user.
 fn users(side: &mut Side) -> Listing {
     let user = |line| {
         let line = text(line);
-        let mut words = line.split(' ').skip(1);
-        let name = words.next().unwrap_or_default().to_owned();
-        let is_implied =
-            |word: &&str| matches!(*word, "sanitize-payload" | "resetchannels" | "alldbs");
-        let mut rules: Vec<_> = words.filter(|word| !is_implied(word)).collect();
-        rules.sort_unstable();
-        (name, rules.join(" "))
+        let mut words = line.splitn(3, ' ').skip(1);
+        (words.next().unwrap_or_default().to_owned(), normalized(words.next().unwrap_or_default()))
     };
     let list = side.call(&["ACL", "LIST"])?;
     Ok(list.as_ref().map(|it| Fields(items(it).iter().map(user).collect())).map_err(String::clone))
+}
+
+/// Rules without the differences in how releases show them. Their order matters between selectors,
+/// and between granting and denying commands.
+fn normalized(rules: &str) -> String {
+    let is_implied = |word: &&str| matches!(*word, "sanitize-payload" | "resetchannels" | "alldbs");
+    let selector = |rules: &str| {
+        let words = rules.trim_end_matches(')').split(' ').filter(|word| !is_implied(word));
+        let (mut commands, mut others): (Vec<_>, Vec<_>) =
+            words.partition(|it| it.starts_with(['+', '-']));
+        commands.chunk_by_mut(|a, b| a[..1] == b[..1]).for_each(<[_]>::sort_unstable);
+        others.sort_unstable();
+        [others, commands].concat().join(" ")
+    };
+    Vec::from_iter(rules.split(" (").map(selector)).join(" (")
 }
 
 fn settings(side: &mut Side) -> Listing {
@@ -85,26 +95,48 @@ fn indexes(side: &mut Side) -> Listing {
     })
 }
 
-/// The first database in which the servers have different numbers of keys, as a sentence. Keys with
-/// a TTL are left out, because each server removes them at its own pace.
-pub(super) fn missing_keys(a: &mut Side, b: &mut Side) -> Outcome<Option<String>> {
-    let (of_a, of_b) = (lasting_keys(a)?, lasting_keys(b)?);
+/// What a replica lacks after the last write, as a sentence. The source is fenced, so neither server
+/// removes expired keys.
+pub(super) fn missing_data(a: &mut Side, b: &mut Side) -> Outcome<Option<String>> {
+    let of_a = key_counts(a)?;
+    let of_b = key_counts(b)?;
     let mut databases = of_a.0.keys().chain(of_b.0.keys());
-    let count = |keys: &Fields, db| keys.get(db).parse::<u64>().unwrap_or(0);
-    Ok(databases.find(|db| count(&of_a, db) != count(&of_b, db)).map(|db| {
-        let (wanted, found) = (count(&of_a, db), count(&of_b, db));
-        format!("has {found} keys without a TTL in {db} instead of {wanted}")
-    }))
+    if let Some(db) = databases.find(|db| of_a.get(db) != of_b.get(db)) {
+        let [wanted, found] =
+            [&of_a, &of_b].map(|it| it.0.get(db).map_or("no keys", String::as_str));
+        return Ok(Some(format!("has {found} in {db} instead of {wanted}")));
+    }
+    let (Ok(of_a), Ok(of_b)) = (libraries(a)?, libraries(b)?) else { return Ok(None) };
+    let names = differing(&of_a, &of_b);
+    Ok((!names.is_empty()).then(|| format!("differs in the function libraries {names}")))
 }
 
-fn lasting_keys(side: &mut Side) -> Outcome<Fields> {
+/// The number of keys in all databases.
+pub(super) fn total_keys(side: &mut Side) -> Outcome<u64> {
+    let number = |line: &String| line.split(' ').next()?.parse::<u64>().ok();
+    Ok(key_counts(side)?.0.values().filter_map(number).sum())
+}
+
+/// A phrase for each database, which begins with its number of keys.
+fn key_counts(side: &mut Side) -> Outcome<Fields> {
     let mut databases = Fields::split(text(&side.ask(&["INFO", "keyspace"])?).lines(), ':');
     for line in databases.0.values_mut() {
         let counts = Fields::split(line.split(','), '=');
-        let [keys, expires] = ["keys", "expires"].map(|it| counts.get(it).parse().unwrap_or(0_u64));
-        *line = keys.saturating_sub(expires).to_string();
+        *line = format!("{} keys ({} with a TTL)", counts.get("keys"), counts.get("expires"));
     }
     Ok(databases)
+}
+
+fn libraries(side: &mut Side) -> Listing {
+    let library = |reply| {
+        let fields = Fields::of_map(reply);
+        (fields.get("library_name").to_owned(), fields.get("library_code").to_owned())
+    };
+    let list = side.call(&["FUNCTION", "LIST", "WITHCODE"])?;
+    Ok(list
+        .as_ref()
+        .map(|it| Fields(items(it).iter().map(library).collect()))
+        .map_err(String::clone))
 }
 
 #[cfg(test)]
@@ -112,6 +144,14 @@ mod tests {
     use ferric_server::testing::Fixture;
 
     use super::*;
+
+    #[test]
+    fn rules_differ_where_their_order_matters() {
+        let are_equal = |a, b| normalized(a) == normalized(b);
+        assert!(are_equal("on ~a ~b resetchannels -@all +get +set", "on ~b ~a -@all +set +get"));
+        assert!(!are_equal("on +@read -get", "on -get +@read"));
+        assert!(!are_equal("on (~a +set) (~b +get)", "on (~a +get) (~b +set)"));
+    }
 
     fn pairs(fixture: &mut Fixture, command: &str) -> Fields {
         let reply = fixture.run(command);

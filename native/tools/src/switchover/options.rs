@@ -19,6 +19,9 @@ prints what differs on B, fences A, waits until B has the last write, and promot
 a standby without a copy. With Redis as B, it keeps its data and stays read-only. Finally, A closes
 its clients, so that they connect to B.
 
+All settings are compared, except those of a server's machine, files, logs, network, TLS, cluster,
+archive, cloud tier and replication.
+
 At most one of them accepts writes at any time. If this is interrupted, run it again.
 
 A and B are redis[s]://[[USER:]PASSWORD@]HOST[:PORT], a port on this machine, or a socket's path.
@@ -80,7 +83,7 @@ pub(super) fn parse(args: &[OsString]) -> Outcome<Option<Options>> {
     Ok(Some(Options { endpoints: [a, b], is_dry_run, timeout, follow }))
 }
 
-fn is_local(endpoint: &Endpoint) -> bool {
+pub(super) fn is_local(endpoint: &Endpoint) -> bool {
     let (host, _) = endpoint.host_and_port();
     host == "localhost" || host.parse().is_ok_and(|it: std::net::IpAddr| it.is_loopback())
 }

@@ -1,20 +1,23 @@
 //! A switchover to a Redis or Valkey replica: the cut-back of a trial.
 //!
 //! Redis stores nothing of it, so the start of the source's ticket records the progress: 0, then
-//! the replication ID and offset at which Redis had the last write, and then [`PROMOTED`].
+//! the replication ID and offset at which Redis had the last write, and then [`PROMOTED`] with the
+//! ID of Redis's run.
 
 use std::time::{Duration, Instant};
 
-use super::compare::{differences, missing_keys};
+use super::compare::{differences, missing_data, total_keys};
 use super::side::{Fields, Side};
 use super::{MAX_LAG_MS, POLL_INTERVAL, Promotion, Switchover, say};
 use crate::Outcome;
-use crate::client::text;
+use crate::client::{Connection, text};
 
 /// As for the promotion of a standby.
 const MAX_CLOCK_AHEAD_US: u64 = 60_000_000;
 /// For how long the numbers of keys may differ, while the writers wait.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
+/// A Redis that takes this long for a read that counts as a write has its clients paused.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const PROMOTED: &str = "promoted";
 
 pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
@@ -25,15 +28,14 @@ pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
     if replica.get("role") == "master" {
         if !std::mem::take(&mut run.may_be_fenced) {
             return Err(format!("{} is not a replica", run.b).into());
-        } else if progress != PROMOTED
-            && !is_promoted_at(&replica, progress)
-            && !has_same_data(run)?
-        {
+        } else if progress.starts_with(PROMOTED) {
+            check_restart(run, progress)?;
+        } else if !is_promoted_at(&replica, progress) && !has_same_data(run)? {
             return Err(undecided(run, "is a master, but may lack the last writes").into());
         }
         say(&format!("{} accepts writes already.", run.b));
         return if run.options.is_dry_run { Ok(()) } else { finish(run, &successor) };
-    } else if progress == PROMOTED && link(run)?.0.is_empty() {
+    } else if progress.starts_with(PROMOTED) && link(run)?.0.is_empty() {
         return Err(undecided(run, "has taken over, but is a replica again").into());
     }
     let is_current = |link: Fields| {
@@ -49,9 +51,14 @@ pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
         )
         .into());
     }
-    let differences = differences(&mut run.a, &mut run.b)?;
+    let mut differences = differences(&mut run.a, &mut run.b)?;
+    if run.b.section("persistence")?.get("aof_enabled") == "0" {
+        differences
+            .push("it has no append-only file, so a crash loses what it has not saved".into());
+    }
     run.report(differences)?;
     check_promotion(&mut run.b)?;
+    check_pause(run)?;
     let [a, b] = [&mut run.a, &mut run.b].map(|it| it.ask(&["INFO", "server"]));
     if is_clock_ahead(&text(&b?), &text(&a?)) {
         let effect = "so keys would expire early; correct the clocks";
@@ -70,6 +77,12 @@ pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
             None => lasting_difference(run)?,
             loss => loss,
         };
+        // Its clients may have changed values, which no count shows.
+        if loss.is_none() && run.b.info()?.get("slave_read_only") == "0" && !has_same_data(run)? {
+            return Ok(Promotion::Refused(
+                "is a writable replica with other data (`verify` names it)".into(),
+            ));
+        }
         if let Some(why) = loss {
             return Ok(Promotion::Refused(why));
         }
@@ -86,17 +99,51 @@ pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
     finish(run, &successor)
 }
 
-/// A Redis that has restarted no longer knows when it was promoted.
+/// Refuses to call a switchover done if Redis has come back with an older file.
+fn check_restart(run: &mut Switchover, progress: &str) -> Outcome<()> {
+    if progress != promoted(&mut run.b)? {
+        let (own, found) = (total_keys(&mut run.a)?, total_keys(&mut run.b)?);
+        if found < own {
+            let Switchover { a, b, .. } = run;
+            return Err(format!(
+                "{b} has taken over, but has restarted since, and has {found} keys where {a} has \
+                 {own}. If its clients have deleted the others, nothing remains to be done. \
+                 Otherwise keep clients away from it, and send {a} FERRICSTORE.FOLLOW STOP FORCE"
+            )
+            .into());
+        }
+    }
+    Ok(())
+}
+
+fn promoted(redis: &mut Side) -> Outcome<String> {
+    Ok(format!("{PROMOTED}.{}", redis.section("server")?.get("run_id")))
+}
+
+/// Redis 7 shows a pause nowhere. It suspends PFCOUNT like a write, and a replica allows that.
+fn check_pause(run: &Switchover) -> Outcome<()> {
+    let began = Instant::now();
+    let mut probe = Connection::open(&run.options.endpoints[1])?;
+    probe.set_timeout(Some(PROBE_TIMEOUT))?;
+    if probe.ask(&["PFCOUNT", "ferricstore switchover"]).is_err()
+        && began.elapsed() >= PROBE_TIMEOUT
+    {
+        return Err(format!("{} would hold writes back; send it CLIENT UNPAUSE", run.b).into());
+    }
+    Ok(())
+}
+
+/// For when Redis's positions prove nothing, as after its restart.
 fn has_same_data(run: &Switchover) -> Outcome<bool> {
-    say(&format!("{} is a master. Comparing its data with that of {}.", run.b, run.a));
+    say(&format!("Comparing the data of {} with that of {}.", run.b, run.a));
     crate::verify::are_equal(&run.options.endpoints)
 }
 
-/// Compares the numbers of keys. A hash whose last field expires makes them differ for a moment.
+/// A hash whose last field expires makes the numbers of keys differ for a moment.
 fn lasting_difference(run: &mut Switchover) -> Outcome<Option<String>> {
     let began = Instant::now();
     loop {
-        let difference = missing_keys(&mut run.a, &mut run.b)?;
+        let difference = missing_data(&mut run.a, &mut run.b)?;
         if difference.is_none() || began.elapsed() > COUNT_TIMEOUT {
             return Ok(difference.map(|it| format!("{it} (`verify` names them)")));
         }
@@ -194,7 +241,7 @@ fn finish(run: &mut Switchover, successor: &str) -> Outcome<()> {
             run.b
         ));
     }
-    if let Err(why) = run.a.step(&["SEAL", successor, PROMOTED]) {
+    if let Err(why) = promoted(&mut run.b).and_then(|id| run.a.step(&["SEAL", successor, &id])) {
         say(&format!("The switchover is complete, but that cannot be stored: {why}"));
     }
     say(&format!("{} keeps its data, and stays read-only.", run.a));

@@ -94,6 +94,10 @@ impl Side {
     }
 
     pub(super) fn info(&mut self) -> Outcome<Fields> {
-        Ok(Fields::split(text(&self.ask(&["INFO", "replication"])?).lines(), ':'))
+        self.section("replication")
+    }
+
+    pub(super) fn section(&mut self, name: &str) -> Outcome<Fields> {
+        Ok(Fields::split(text(&self.ask(&["INFO", name])?).lines(), ':'))
     }
 }

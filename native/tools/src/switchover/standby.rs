@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use super::compare::differences;
+use super::options::is_local;
 use super::side::{Fields, Side};
 use super::{MAX_LAG_MS, Promotion, Switchover, say};
 use crate::Outcome;
@@ -20,7 +21,8 @@ pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
     } else if standby.get("followed") != source.get("history") {
         return Err(format!("{} is not a standby of the data on {}", run.b, run.a).into());
     }
-    check_login(run)?;
+    check_login(run, &standby)?;
+    check_way_back(run)?;
     // A source that is fenced already gets its writes back only by the timeout below.
     let status = match run.may_be_fenced {
         true => run.b.status()?,
@@ -98,7 +100,7 @@ fn finish(run: &mut Switchover, source: &Fields, standby: &Fields) -> Outcome<()
 }
 
 /// Tries the login that A will use, while a mistake costs nothing.
-fn check_login(run: &mut Switchover) -> Outcome<()> {
+fn check_login(run: &mut Switchover, standby: &Fields) -> Outcome<()> {
     let mut endpoint = run.options.endpoints[1].clone();
     endpoint.user.clone_from(&run.options.follow.source.user);
     endpoint.password.clone_from(&run.options.follow.source.password);
@@ -109,9 +111,43 @@ fn check_login(run: &mut Switchover) -> Outcome<()> {
     if let Ok(verdict) = run.b.call(&[&b"ACL"[..], b"DRYRUN", user, b"PSYNC", b"?", b"-1"])? {
         failure = failure.or(Some(text(&verdict).into_owned()).filter(|it| it != "OK"));
     }
+    if standby.get("disabled-commands").split(',').any(|it| it == "psync") {
+        failure = Some("PSYNC is disabled there".into());
+    }
     failure.map_or(Ok(()), |why| {
         Err(format!("{} could not follow {}: {why}; see --follow", run.a, run.b).into())
     })
+}
+
+/// Checks that the address of `--follow` is B's, as far as this machine can tell.
+fn check_way_back(run: &mut Switchover) -> Outcome<()> {
+    let Switchover { a, b, options, .. } = run;
+    let address = &options.follow.source;
+    let is_same_machine = is_local(&options.endpoints[0]);
+    if !options.follow.is_wanted {
+        return Ok(());
+    }
+    // A remote A means its own loopback interface.
+    let opened = (is_same_machine || !is_local(address)).then(|| Connection::open(address));
+    let why = match opened.map(|it| it.and_then(|mut it| Ok(it.ask(&["INFO"])?))) {
+        Some(Ok(info)) => {
+            let there = Fields::split(text(&info).lines(), ':');
+            let own = b.info()?;
+            let names = ["role", "master_host", "master_port"];
+            if names.iter().all(|name| there.get(name) == own.get(name))
+                && !there.get("ferricstore_version").is_empty()
+            {
+                return Ok(());
+            }
+            "that is another server".into()
+        }
+        Some(Err(why)) if is_same_machine && !why.to_string().contains("NOPERM") => why.to_string(),
+        _ => {
+            say(&format!("This machine cannot check that {a} reaches {b} at {address}."));
+            return Ok(());
+        }
+    };
+    Err(format!("{a} could not follow {b} at {address}: {why}; see --follow").into())
 }
 
 /// Waits until a standby has a recent state from after this call.

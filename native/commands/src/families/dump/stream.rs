@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use ferric_engine::{Object, PageSource};
 use ferric_rdb::encode::{NodeLimits, StreamWriter, Writer};
 use ferric_rdb::packed::Element;
-use ferric_rdb::packed::listpack::Width;
+use ferric_rdb::packed::listpack::{Width, is_portable};
 use ferric_rdb::{self as rdb, Error, StreamState, ValueType};
 use ferric_values::Collection;
 use ferric_values::page::PageFault;
@@ -47,9 +47,9 @@ pub(super) fn write(
     pages: &mut dyn PageSource,
     target: Target,
 ) -> Result<(), PageFault> {
-    let is_recent =
-        writer.is_for_client() || matches!(target.flavor, Flavor::Redis8 | Flavor::Valkey);
-    let width = if is_recent { Width::Shortest } else { Width::Padded };
+    let width = target.width();
+    // A Redis that would misread an ambiguous length does not know the latest form, and refuses it.
+    let can_guard = width == Width::Shortest && target.flavor != Flavor::Valkey;
     let (mut nodes, view) = (StreamWriter::with_width(NO_LIMITS, width), stream.view());
     let mut form = form(stream, target);
     if writer.is_file() {
@@ -57,6 +57,10 @@ pub(super) fn write(
         let mut count = 0;
         view.visit_chunks((Id::MIN, Id::MAX), Order::Ascending, pages, &mut |chunk| {
             count += u64::from(chunk.entries().next().is_some());
+            let mut words = chunk.entries().flat_map(|it| it.fields().1).flat_map(<[_; 2]>::from);
+            if can_guard && !words.all(|word| word.with(is_portable)) {
+                form = ValueType::StreamListpacks5;
+            }
             true
         })?;
         nodes.begin(writer, form, count);
@@ -84,8 +88,7 @@ pub(super) fn write(
         !writer.has_failed()
     })?;
     nodes.end_node();
-    if writer.is_for_client() && !nodes.is_portable() {
-        // A server that would misread the payload does not know this form, and refuses it.
+    if can_guard && !nodes.is_portable() {
         form = ValueType::StreamListpacks5;
     }
     let state = view.state();

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use ferric_engine::{Entry, PageSource};
+use ferric_rdb::packed::listpack::Width;
 use ferric_values::hash::Hash;
 use ferric_values::keyed::in_parts;
 use ferric_values::stream::Stream;
@@ -68,6 +69,8 @@ pub struct Target {
     pub flavor: Flavor,
     /// The server has RedisJSON and RedisBloom, or valkey-json.
     pub has_modules: bool,
+    /// How it reads the ambiguous lengths of a stream's elements. `None` for the flavor's usual way.
+    pub width: Option<Width>,
 }
 
 /// Something that a target cannot hold.
@@ -101,8 +104,17 @@ impl fmt::Display for Loss {
 }
 
 impl Target {
-    /// The reader of a DUMP payload, or of what `redis-cli --rdb` has saved.
-    pub const ANY: Target = Target { flavor: Flavor::Any, has_modules: true };
+    /// A FerricStore server of any release.
+    pub const ANY: Target = Target { flavor: Flavor::Any, has_modules: true, width: None };
+    /// The reader of a DUMP payload, or of what `SAVE` or `redis-cli --rdb` has saved.
+    pub const UNKNOWN: Target = Target { width: Some(Width::Shortest), ..Target::ANY };
+
+    pub(super) fn width(self) -> Width {
+        self.width.unwrap_or(match self.flavor {
+            Flavor::Redis8 | Flavor::Valkey => Width::Shortest,
+            Flavor::Any | Flavor::Redis7 | Flavor::Redis74 => Width::Padded,
+        })
+    }
 
     /// Whether the target can hold `part`.
     pub fn holds(self, part: Loss) -> bool {

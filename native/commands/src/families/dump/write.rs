@@ -39,10 +39,9 @@ pub(super) fn payload(
     thresholds: &Thresholds,
     now_ms: u64,
 ) -> Result<Vec<u8>, Fault> {
-    let (mut writer, list_node) =
-        (Writer::for_client(), NodeSize::of(thresholds.list_max_size.get()));
+    let (mut writer, list_node) = (Writer::default(), NodeSize::of(thresholds.list_max_size.get()));
     let entry = Entry { meta, value: image, object: None, idle_seconds: 0 };
-    let encoding = Encoding { target: Target::ANY, list_node, now_ms };
+    let encoding = Encoding { target: Target::UNKNOWN, list_node, now_ms };
     write_value(&mut writer, entry, &mut NoPages, encoding)?;
     Ok(payload::seal(writer))
 }
@@ -103,15 +102,20 @@ pub(super) fn root(
     pages: &mut dyn PageSource,
     now_ms: u64,
 ) -> Result<Vec<u8>, Fault> {
-    let (mut writer, list_node) = (Writer::for_client(), NodeSize::of(0));
-    roots::write(&mut writer, entry, pages, Encoding { target: Target::ANY, list_node, now_ms })?;
+    let (mut writer, list_node) = (Writer::default(), NodeSize::of(0));
+    roots::write(
+        &mut writer,
+        entry,
+        pages,
+        Encoding { target: Target::UNKNOWN, list_node, now_ms },
+    )?;
     Ok(payload::seal(writer))
 }
 
 /// The payload of a stream.
 pub(super) fn stream(stream: &Stream, pages: &mut dyn PageSource) -> Result<Vec<u8>, Fault> {
-    let mut writer = Writer::for_client();
-    stream::write(&mut writer, stream, pages, Target::ANY)?;
+    let mut writer = Writer::default();
+    stream::write(&mut writer, stream, pages, Target::UNKNOWN)?;
     Ok(payload::seal(writer))
 }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use ferric_io::{Io, OpenMode, Volume};
 
 use crate::format::names::{MERGED_PREFIX, PREFIX};
-use crate::log::reserve::RESERVE_PREFIX;
+use crate::log::reserve::is_reserve_file;
 use crate::store::disk_budget::{Budget, MAX_SPACE_BYTES, Measurement};
 use crate::store::options::DEFAULT_SEGMENT_SIZE;
 
@@ -38,7 +38,7 @@ pub fn usable_space(io: &dyn Io, dir: &Path) -> Result<(u64, u64)> {
     let mut stored = 0;
     for path in io.list(dir)? {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        let is_reserve = name.starts_with(RESERVE_PREFIX);
+        let is_reserve = is_reserve_file(&name);
         if !is_reserve && !name.starts_with(PREFIX) && !name.starts_with(MERGED_PREFIX) {
             continue;
         }

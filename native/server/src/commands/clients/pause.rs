@@ -71,6 +71,16 @@ mod tests {
     }
 
     #[test]
+    fn the_next_leader_pauses_only_writes_so_that_it_can_be_unpaused() {
+        let mut fixture = Fixture::new();
+        fixture.server.node.pause.follow(Some(u64::MAX));
+        fixture.server.node.pause.take_over(fixture.server.engine());
+        assert!(fixture.run("INFO").contains("paused_actions:write"));
+        assert_eq!(fixture.run("CLIENT UNPAUSE"), "+OK\r\n");
+        assert_eq!(fixture.run("SET key value"), "+OK\r\n");
+    }
+
+    #[test]
     fn no_key_is_evicted_during_a_pause() {
         let mut fixture = Fixture::new();
         fixture.run("SET key value");

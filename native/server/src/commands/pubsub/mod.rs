@@ -10,7 +10,8 @@ use ferric_commands::notifications::Post;
 
 use crate::base::clock::steady_ms;
 use crate::execution::order::take_all_mail;
-use crate::node::context::{Args, Context, Handlers, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
+use crate::node::server::permit::READ_ONLY;
 use crate::node::session::ReplyMode;
 
 /// The command handlers.
@@ -23,6 +24,9 @@ const MAX_QUICK_ITEMS: usize = 1000;
 ///
 /// Within a transaction the message is sent at the commit, because the transaction may be rerun.
 fn publish(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    if ctx.caller.server.turns_away_publisher(ctx.caller.session) {
+        return Err(Fault::error(READ_ONLY));
+    }
     let shard = ctx.name == "spublish";
     let post = Post { shard, is_event: false, channel: args[1], message: args[2] };
     let registry = ctx.caller.server.pubsub();

@@ -3,6 +3,7 @@
 //! A file's time says nothing about its contents: an old one can be copied in, and a save can end
 //! long after its snapshot. So all that is not the store's counts.
 
+use std::borrow::Cow;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -10,13 +11,13 @@ use ferric_engine::tools::is_store_file;
 
 use super::record::Erasure;
 use crate::features::replication::export::save_record;
-use crate::features::replication::export::save_record::{KEPT_SUFFIX, is_saved_after};
+use crate::features::replication::export::save_record::is_saved_after;
 use crate::features::search::Search;
 use crate::node::server::Server;
 use crate::state::groups::saved::MAP_FILE;
 use crate::state::{acl, sidecars};
 
-/// Copies that a report lists at most.
+/// Copies that a report names. A further line counts the others.
 pub(super) const MAX_COPIES: usize = 100;
 
 /// The server's other files in its data directory, which have no keys or values.
@@ -24,8 +25,15 @@ const SERVER_FILES: [&str; 5] =
     [sidecars::STOPPED, MAP_FILE, save_record::RECORD, "MEMBER", "ORIGIN.node"];
 
 pub(super) fn find_copies(server: &Server, erasure: &Erasure) -> io::Result<Vec<String>> {
-    let paths = foreign_paths(server)?.into_iter().filter(|it| is_kept(server, it, erasure));
-    Ok(paths.take(MAX_COPIES).map(|path| path.display().to_string()).collect())
+    let mut paths = foreign_paths(server)?;
+    paths.retain(|it| is_kept(server, it, erasure));
+    if server.acl().has_deleted_saved_user() {
+        paths.insert(0, server.acl().file().path().into());
+    }
+    let rest = paths.split_off(paths.len().min(MAX_COPIES));
+    let more =
+        rest.first().map(|it| format!("{} more files, such as {},", rest.len(), it.display()));
+    Ok(paths.iter().map(|path| path.display().to_string()).chain(more).collect())
 }
 
 /// Whether a path that is not the store's may still have data from before the erasure.
@@ -50,13 +58,17 @@ fn foreign_paths(server: &Server) -> io::Result<Vec<PathBuf>> {
     paths.retain(|path| !own.contains(&path.as_path()) && (path.is_dir() || !is_own_file(path)));
     let redis_files = server.config().redis_files();
     paths.extend(redis_files.paths().cloned());
-    // A save keeps another program's file beside the target of a link.
-    if let Some(Ok(saved)) = redis_files.written().map(Path::canonicalize)
-        && let Some(dir) =
-            saved.parent().filter(|dir| data_dir.canonicalize().ok().as_deref() != Some(dir))
+    // Beside the snapshot, or the target of its link, others may have left copies and partial saves.
+    if let Some(snapshot) = redis_files.snapshot().map(|it| it.canonicalize().unwrap_or(it.into()))
+        && let Some(dir) = snapshot.parent()
+        && data_dir.canonicalize().ok() != dir.canonicalize().ok()
     {
-        let prefix = format!("{}{KEPT_SUFFIX}", saved.display());
-        paths.extend(list(dir)?.into_iter().filter(|it| it.to_string_lossy().starts_with(&prefix)));
+        let own_name = name_of(&snapshot);
+        let is_related = |name: &str| {
+            name != own_name && name.starts_with(&*own_name)
+                || name.starts_with("temp-") && name.ends_with(".rdb")
+        };
+        paths.extend(list(dir)?.into_iter().filter(|it| is_related(&name_of(it))));
     }
     paths.sort();
     paths.dedup();
@@ -71,8 +83,12 @@ fn list(dir: &Path) -> io::Result<Vec<PathBuf>> {
     }
 }
 
+fn name_of(path: &Path) -> Cow<'_, str> {
+    path.file_name().unwrap_or_default().to_string_lossy()
+}
+
 fn is_own_file(path: &Path) -> bool {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let name = name_of(path);
     let finished = name.strip_suffix(".new").unwrap_or(&name);
     is_store_file(&name) || sidecars::NAMES.contains(&finished) || SERVER_FILES.contains(&finished)
 }

@@ -7,7 +7,7 @@ use ferric_archive::time::show;
 use ferric_engine::erasure::{Awaited, Boundary, Progress};
 use ferric_runtime::time;
 
-use super::copies::{find_copies, is_kept};
+use super::copies::{MAX_COPIES, find_copies, is_kept};
 use super::prepare::Preparation;
 use super::record::{Erasure, Report, State};
 use crate::features::archive::Archiving;
@@ -73,7 +73,11 @@ impl LocalErasure {
     pub(super) fn step(&mut self, server: &Server, erasure: &Erasure) -> Report {
         if let Some(report) = &mut self.finished {
             // One that is gone may have been renamed, or may make room for one that did not fit.
-            if !report.copies.iter().all(|path| is_kept(server, Path::new(path), erasure))
+            if !report
+                .copies
+                .iter()
+                .take(MAX_COPIES)
+                .all(|path| is_kept(server, Path::new(path), erasure))
                 && let Ok(copies) = find_copies(server, erasure)
             {
                 report.copies = copies;
@@ -152,7 +156,7 @@ impl LocalErasure {
     }
 }
 
-/// Whether a node is blocked only by a delete delay that is longer than any wait.
+/// Whether a node waits only for a delete delay that is longer than any wait.
 pub(super) fn awaits_long_delete_delay(server: &Server, report: &Report) -> bool {
     report.detail.ends_with(FOR_DELETE_DELAY)
         && server.engine().cloud().is_some_and(|tier| tier.delete_delay() > MAX_WAIT * 2 / 3)

@@ -147,6 +147,7 @@ impl Eraser {
             _ if erasure.number < self.rewrite_number => None,
             State::Erased => return self.rewrites.drain(..).for_each(|done| done(Ok(()))),
             State::Blocked => Some(own),
+            State::Waiting if local::awaits_long_delete_delay(server, own) => Some(own),
             State::Waiting if server.engine().follows() => {
                 erasure.reports.iter().find(|other| other.state == State::Blocked)
             }

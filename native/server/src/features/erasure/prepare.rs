@@ -10,6 +10,7 @@ use ferric_values::Kind;
 
 use super::local::{Activity, PAUSED};
 use super::record::Erasure;
+use crate::features::replication::standby;
 use crate::node::catalog::{self, explain};
 use crate::node::context::Fault;
 use crate::node::once;
@@ -148,6 +149,8 @@ impl Preparation {
             self.once_until_ms = self.once_until_ms.max(meta.expiry_ms);
         } else if name == catalog::KEY {
             catalog::erase_removed_names(server)?;
+        } else if name == standby::USERS_KEY {
+            standby::forget_deleted_users(server)?;
         } else if name == renames::KEY {
             // It has names of keys, and only readers of the log need it.
             server.with_access(|access| {

@@ -25,7 +25,6 @@ use crate::node::forward::served::LastWrites;
 use crate::node::groups::receive_map;
 use crate::node::opening::Current;
 use crate::node::server::Server;
-use crate::state::clients::pause::Scope;
 use crate::state::forward::marks::{Mark, Origin};
 use crate::state::forward::mesh::{Interest, SentMarks};
 use crate::state::forward::outbox::Outbox;
@@ -74,7 +73,7 @@ struct Status {
     role: Role,
     leadership: u64,
     cluster: u64,
-    pause: Option<(Scope, u64)>,
+    paused_until_ms: Option<u64>,
     release: u64,
 }
 
@@ -313,7 +312,7 @@ impl Inbound {
             }
             _ => (None, 0),
         };
-        let status = Status { role, leadership, cluster, pause, release };
+        let status = Status { role, leadership, cluster, paused_until_ms: pause, release };
         if self.status.replace(status) != Some(status) {
             let libraries = if role == Role::Leads { announced_libraries(&self.server) } else { 0 };
             let settled = Added(self.settle_receipts());
@@ -326,8 +325,7 @@ impl Inbound {
                 libraries: Added(libraries),
                 token: Added(self.trunk.token()),
                 settled,
-                paused_ms: Added(pause.map_or(0, |(_, until_ms)| until_ms - now_ms)),
-                pauses_all: Added(pause.is_some_and(|(scope, _)| scope == Scope::All)),
+                paused_ms: Added(pause.map_or(0, |until_ms| until_ms - now_ms)),
                 release: Added(release),
             });
         }

@@ -21,7 +21,6 @@ use crate::node::forward::router::Link;
 use crate::node::groups::receive_map;
 use crate::node::opening::Current;
 use crate::node::server::Server;
-use crate::state::clients::pause::Scope;
 use crate::state::forward::inbox::{Arrival, Delivery};
 use crate::state::forward::marks::{Mark, Origin};
 use crate::state::forward::mesh::{Mesh, SentMarks};
@@ -290,7 +289,6 @@ impl Outbound {
                 token: Added(token),
                 settled: Added(settled),
                 paused_ms: Added(paused_ms),
-                pauses_all: Added(pauses_all),
                 release: Added(release),
             } => {
                 let is_own_cluster = cluster == 0 || cluster == server.gate().tag();
@@ -300,9 +298,8 @@ impl Outbound {
                 }
                 self.is_own_group = is_own_cluster && !self.link.is_own();
                 if self.is_own_group && role == Role::Leads {
-                    let scope = if pauses_all { Scope::All } else { Scope::Writes };
                     let until_ms = steady_ms().saturating_add(paused_ms);
-                    server.node.pause.follow((paused_ms > 0).then_some((scope, until_ms)));
+                    server.node.pause.follow((paused_ms > 0).then_some(until_ms));
                     server.release_clients(release, None);
                 }
                 if takes_marks && !self.link.is_own() {

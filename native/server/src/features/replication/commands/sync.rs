@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_engine::Access;
+use ferric_rdb::packed::listpack::Width;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
@@ -80,6 +81,7 @@ fn replconf(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             // Only Redis 8 sends this, but its first releases hold no more than 7.4 does.
             b"capa" if is_option(value, "rdb-channel-repl") => {
                 state.introduction.flavor = Some(Flavor::Redis74);
+                state.introduction.width = Some(Width::Shortest);
             }
             b"capa" => state.reads_eof_mark |= is_option(value, "eof"),
             b"rdb-only" => match parse_i64_or_fault(value)? {
@@ -96,8 +98,10 @@ fn replconf(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             }
             // Only Valkey sends this.
             b"version" => {
-                let major = value.split(|byte| *byte == b'.').next().and_then(parse_i64);
-                state.introduction.flavor = (major >= Some(9)).then_some(Flavor::Valkey);
+                let mut numbers = value.split(|byte| *byte == b'.').map_while(parse_i64);
+                let version = [numbers.next(), numbers.next()].map(Option::unwrap_or_default);
+                state.introduction.flavor = (version >= [9, 0]).then_some(Flavor::Valkey);
+                state.introduction.width = (version < [9, 1]).then_some(Width::Padded);
                 state.introduction.is_valkey = true;
             }
             b"ip-address" => state.introduction.host = Some(word(value)?),
@@ -221,7 +225,7 @@ fn require_connection(session: &Session) -> Outcome {
 /// `FERRICSTORE.EXPORT target [MODULES] [SKIP] [KEYSONLY] [FILE path]`
 fn export(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let flavor = Flavor::named(args[1]).map_err(|why| format!("ERR {why}"))?;
-    let target = Target { flavor, has_modules: false };
+    let target = Target { flavor, has_modules: false, width: None };
     let mut request =
         Request { target, skips_unsupported: false, is_functions_only: false, is_keys_only: false };
     let (mut options, mut path) = (args[2..].iter(), None);

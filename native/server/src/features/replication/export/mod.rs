@@ -56,7 +56,7 @@ pub struct Request {
 impl Request {
     /// Everything, as a snapshot of Redis has it.
     pub(crate) const SNAPSHOT: Request = Request {
-        target: Target::ANY,
+        target: Target::UNKNOWN,
         skips_unsupported: false,
         is_functions_only: false,
         is_keys_only: false,
@@ -97,7 +97,8 @@ pub(crate) fn open_for_standby(
     Ok((
         position,
         Box::new(move |sink| {
-            source.write(Request::SNAPSHOT, Box::new(sink)).map(drop).map_err(|it| it.to_string())
+            let request = Request { target: Target::ANY, ..Request::SNAPSHOT };
+            source.write(request, Box::new(sink)).map(drop).map_err(|it| it.to_string())
         }),
     ))
 }

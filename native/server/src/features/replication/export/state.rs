@@ -94,7 +94,13 @@ pub enum Framing {
 }
 
 pub fn put_summary(reply: &mut Encoder, summary: &Summary) {
-    reply.map(3 + 2 * usize::from(summary.slots.is_some()));
+    let has_warnings = !summary.warnings.is_empty();
+    reply.map(3 + 2 * usize::from(summary.slots.is_some()) + usize::from(has_warnings));
+    if has_warnings {
+        reply.bulk_str("warnings");
+        reply.array(summary.warnings.len());
+        summary.warnings.iter().for_each(|line| reply.bulk_str(line));
+    }
     if let Some(slots) = &summary.slots {
         reply.bulk_str("group");
         reply.integer(summary.group.into());

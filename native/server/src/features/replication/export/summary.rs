@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display};
 
-use ferric_commands::families::dump::Loss;
+use ferric_commands::families::dump::{Flavor, Loss};
 
 /// Maximum number of keys listed for each kind of loss, and maximum bytes of each name.
 const MAX_EXAMPLES: usize = 20;
@@ -17,6 +17,8 @@ pub struct Summary {
     pub libraries: u64,
     /// A line for each kind of data that was left out.
     pub left_out: Vec<String>,
+    /// A line for each reason why some releases of the target cannot read the file.
+    pub warnings: Vec<String>,
     /// The slots that were exported, if the store is one group of several.
     pub slots: Option<ferric_sharding::SlotSet>,
     /// The ID of the store's group.
@@ -86,6 +88,18 @@ impl Losses {
         };
         self.0.iter().map(line).collect()
     }
+}
+
+/// Warns of streams that only some releases of the target can read. `first` names one of them.
+pub fn unportable_warning(flavor: Flavor, count: u64, first: &str) -> String {
+    let (releases, other) = match flavor {
+        Flavor::Valkey => ("Valkey 9.0", "redis7"),
+        _ => ("Redis 8.8, Valkey 9.1 and later releases", "redis8 or valkey"),
+    };
+    format!(
+        "{releases} can crash on {count} of the streams, such as {first}, because of the length of \
+         a value; export with the target {other} there"
+    )
 }
 
 /// A key as printable ASCII.

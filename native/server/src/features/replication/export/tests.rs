@@ -292,7 +292,7 @@ impl Write for SharedBytes {
 }
 
 fn export_store(disk: &SimIo) -> Result<Vec<u8>, Error> {
-    let target = Target { flavor: Flavor::Redis8, has_modules: true };
+    let target = Target { flavor: Flavor::Redis8, has_modules: true, width: None };
     let request =
         Request { target, skips_unsupported: false, is_functions_only: false, is_keys_only: false };
     let (options, sink) = (Options::new("store", Arc::new(disk.clone())), SharedBytes::default());

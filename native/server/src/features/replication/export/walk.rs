@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::Fault;
-use ferric_commands::families::dump::{Encoding, Loss, write_value};
+use ferric_commands::families::dump::{Encoding, Flavor, Loss, write_value};
 use ferric_commands::slot::slot_of;
 use ferric_engine::{Entry, PageSource, ReadError, ReadOnlyStore, ScanError};
 use ferric_rdb::encode::Writer;
@@ -15,7 +15,7 @@ use ferric_sharding::SlotSet;
 
 use super::Request;
 use super::state::LIST_NODE;
-use super::summary::{Error, Losses, Summary, beyond_databases, key_name};
+use super::summary::{Error, Losses, Summary, beyond_databases, key_name, unportable_warning};
 use crate::features::replication::replicas::registry::Plan;
 use crate::features::replication::source::records::{Position, stored_position};
 use crate::features::replication::standby;
@@ -45,6 +45,9 @@ struct Walk {
     /// The group's slots, while its store has keys of other groups.
     owned: Option<SlotSet>,
     losses: Losses,
+    /// The streams that only some releases of the target can read, and the first of them.
+    unportable: u64,
+    first_unportable: Option<String>,
     is_extended: bool,
 }
 
@@ -92,6 +95,8 @@ impl Source {
             keys: 0,
             owned,
             losses,
+            unportable: 0,
+            first_unportable: None,
             is_extended: self.is_extended,
         };
         for db in (0..self.databases).filter(|_| !request.is_functions_only) {
@@ -104,7 +109,9 @@ impl Source {
         }
         walk.writer.end_file().map_err(|error| Error::Failed(format!("cannot write: {error}")))?;
         let (group, slots) = (record.id, record.is_sharded().then_some(record.slots));
-        Ok(Summary { keys: walk.keys, libraries, left_out, slots, group })
+        let warn = |first: String| unportable_warning(target.flavor, walk.unportable, &first);
+        let warnings = Vec::from_iter(walk.first_unportable.map(warn));
+        Ok(Summary { keys: walk.keys, libraries, left_out, warnings, slots, group })
     }
 
     /// The default if the store follows no server.
@@ -246,7 +253,12 @@ impl Walk {
             })?);
         }
         self.writer.key(key, entry.meta.expiry_ms);
-        write_value(&mut self.writer, entry, pages, self.encoding)
+        write_value(&mut self.writer, entry, pages, self.encoding)?;
+        if self.writer.take_is_unportable() && self.request.target.flavor != Flavor::Any {
+            self.unportable += 1;
+            self.first_unportable.get_or_insert_with(|| key_name(db, key));
+        }
+        Ok(())
     }
 }
 

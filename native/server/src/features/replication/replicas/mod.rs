@@ -86,6 +86,9 @@ pub(crate) fn plan(server: &Server, session: &mut Session) -> Plan {
         3 => Flavor::Redis8,
         _ => Flavor::Valkey,
     };
+    // Only Valkey names its version, so for Redis a chosen target overrules the handshake.
+    let is_trusted = introduction.is_valkey || tunables.replica_target.get() == 0;
+    let width = introduction.width.filter(|_| is_trusted);
     let host = peer.rsplit_once(':').map_or(&*peer, |(host, _)| host);
     let host = introduction.host.as_deref().unwrap_or(host);
     let address = format!("{host}:{}", introduction.port);
@@ -107,7 +110,7 @@ pub(crate) fn plan(server: &Server, session: &mut Session) -> Plan {
     Plan {
         address,
         standby,
-        target: Target { flavor, has_modules: tunables.replica_modules.get() != 0 },
+        target: Target { flavor, has_modules: tunables.replica_modules.get() != 0, width },
         databases: tunables.replica_databases.get().try_into().unwrap_or(u16::MAX),
         is_redis: !introduction.is_valkey && flavor != Flavor::Valkey,
         is_extended: false,

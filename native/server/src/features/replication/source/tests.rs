@@ -453,7 +453,7 @@ fn an_interrupted_full_sync_starts_over_and_is_not_taken_for_the_data() {
     assert!(rig.run("FERRICSTORE.EXPORT redis7").starts_with("-NOMASTERLINK"));
     // The reply waits until the first batch is on disk.
     assert_eq!(rig.run("GET k0"), "$1\r\n1\r\n");
-    let target = Target { flavor: Flavor::Redis8, has_modules: false };
+    let target = Target { flavor: Flavor::Redis8, has_modules: false, width: None };
     let request =
         Request { target, skips_unsupported: false, is_functions_only: false, is_keys_only: false };
     let stopped = Options::new("store", Arc::new(rig.disk.snapshot()));

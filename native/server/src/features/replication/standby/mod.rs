@@ -20,6 +20,7 @@ use std::collections::BTreeMap;
 use ferric_commands::table::lookup;
 use ferric_engine::{Engine, Meta, NumberedPage, ReadError};
 use ferric_fields::{Reader, Writer};
+use ferric_values::string;
 
 use super::replicas::history::Succession;
 use super::source::records::{Data, Position, stored_position};
@@ -64,6 +65,21 @@ pub fn copied_users(server: &Server) -> Result<Users, Fault> {
             _ => Users::new(),
         })
     })
+}
+
+pub fn store_copied_users(server: &Server, users: Users) -> Result<(), Fault> {
+    let value = Message::Users { needs_login: false, users, inherited: Users::new() }.encode();
+    server.with_access(|access| {
+        let key = access.reserved_key(USERS_KEY);
+        Ok(access.acquire(&key)?.put(&key, string::meta(0), &value)?)
+    })
+}
+
+/// Removes the names and password hashes of deleted users from that record, for an erasure.
+pub fn forget_deleted_users(server: &Server) -> Result<(), Fault> {
+    let mut users = copied_users(server)?;
+    let deleted = users.extract_if(.., |name, _| server.acl().find(name).is_none()).count();
+    if deleted == 0 { Ok(()) } else { store_copied_users(server, users) }
 }
 
 /// Whether a full sync has changed the data and not finished, or has yet to fill an empty store.

@@ -34,7 +34,7 @@ use crate::features::replication::source::records::{
     Data, Handover, Keys, Link, Position, Records, SYNTAX, Source,
 };
 use crate::node::catalog::explain;
-use crate::node::context::{Args, Context, Fault, Outcome};
+use crate::node::context::{Args, Context, Fault, Outcome, engine_stats};
 use crate::node::min_replicas::is_short_of_replicas;
 
 /// The start of a successor's name if that is a Redis replica.
@@ -148,7 +148,10 @@ fn check_writable(ctx: &mut Context<'_, '_>) -> Outcome {
         "it has fewer followers than min-replicas-to-write, or than a restored cluster needs"
     } else if exceeds_maxmemory(ctx) {
         "its data exceeds maxmemory"
-    } else if server.engine().paused().is_some() || server.engine().failure().is_some() {
+    } else if server.engine().paused().is_some()
+        || server.engine().failure().is_some()
+        || engine_stats(ctx).disk_usable_bytes == 0
+    {
         "its disk is full or has failed"
     } else if Archiving::of(server).is_some_and(|it| it.archiver().status().is_refusing_writes) {
         "its archive's backlog is full"

@@ -6,12 +6,10 @@
 
 use std::collections::BTreeSet;
 
-use ferric_values::string;
-
 use crate::base::clock::steady_ms;
 use crate::features::replication::source::state::shown;
 use crate::features::replication::standby::{
-    Message, USERS_KEY, Users, copied_users, is_protected,
+    Users, copied_users, is_protected, store_copied_users,
 };
 use crate::node::catalog::{self, explain};
 use crate::node::context::Outcome;
@@ -29,7 +27,7 @@ pub(super) struct CopiedUsers {
     inherited: Users,
     /// The version of the server's users that was last compared with `wanted`.
     compared: Option<u64>,
-    /// What was last copied. It is ahead of [`USERS_KEY`] while the users cannot be stored.
+    /// What was last copied. It is ahead of the stored list while the users cannot be stored.
     copied: Option<Users>,
     /// Set after a failure, by [`steady_ms`].
     retry_ms: Option<u64>,
@@ -101,11 +99,7 @@ impl CopiedUsers {
             return Ok(());
         }
         catalog::users::replace(server, &changes)?;
-        let value = Message::Users { needs_login: false, users, inherited: Users::new() }.encode();
-        server.with_access(|access| {
-            let key = access.reserved_key(USERS_KEY);
-            Ok(access.acquire(&key)?.put(&key, string::meta(0), &value)?)
-        })
+        store_copied_users(server, users)
     }
 }
 
