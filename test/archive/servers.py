@@ -1,4 +1,4 @@
-"""Waits of the archive's check and benchmark."""
+"""Waits of the checks that use an archive."""
 
 from support import wait_until
 

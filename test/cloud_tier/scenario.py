@@ -1,4 +1,4 @@
-"""The program behind `scripts/check cloud-tier` and `scripts/bench cloud-tier`.
+"""The program behind `scripts/check cloud-tier`.
 
 It starts the release itself, with the bucket that the environment names.
 """
@@ -8,23 +8,21 @@ import hashlib
 import os
 import random
 import signal
-import statistics
 import subprocess
 import sys
 import time
 from contextlib import contextmanager
 
 import support
-from support import Client, Refused, cpu_seconds, seed, wait_until
+from support import Client, Refused, seed, wait_until
 
 MIB = 1 << 20
 NOISE = random.Random(seed()).randbytes(4 * MIB)
 
 parser = argparse.ArgumentParser()
-parser.add_argument("mode", choices=["check", "bench"])
-for option in ("program", "work", "data-dir", "control-group"):
+for option in ("program", "work", "data-dir"):
     parser.add_argument("--" + option)
-for option in ("port", "peer-port", "health-port", "data", "limit", "value"):
+for option in ("health-port", "data", "limit", "value"):
     parser.add_argument("--" + option, type=int)
 parser.add_argument("--bucket", default="s3://test/store")
 args = parser.parse_args()
@@ -42,13 +40,9 @@ def expect(what, found, wanted):
 
 
 class Server(support.Server):
-    def __init__(self, name, port=None, control_group=None):
-        super().__init__(args.program, f"{args.work}/{name}", port, health_port=args.health_port)
-        if control_group:
-            join = f'echo $$ >"{control_group}/cgroup.procs" && exec "$@"'
-            self.command = ["sh", "-c", join, "sh", *self.command]
-        if args.mode == "check":
-            self.configure(max_memory="16mb", cloud_tier_delete_delay=1)
+    def __init__(self, name):
+        super().__init__(args.program, f"{args.work}/{name}", health_port=args.health_port)
+        self.configure(max_memory="16mb", cloud_tier_delete_delay=1)
 
     def client(self):
         return Client(self.port, is_binary=True)
@@ -206,90 +200,10 @@ def check(server):
     print("the store that came back and its backup are complete without the bucket")
 
 
-HOT = {b"hot:%012d" % number: value(number, 100) for number in range(1000)}
-HOT_GETS, HOT_ROUNDS = 1_000_000, 9
-
-
-def hot_run(server):
-    """GETs per second, their p99 in ms, and the server's CPU time for each in µs. They come from
-    redis-benchmark, because this program would be the limit."""
-    command = f"redis-benchmark -p {server.port} -n {HOT_GETS} -P 16 -r {len(HOT)} --csv"
-    cpu = cpu_seconds(server.process.pid)
-    output = subprocess.check_output([*command.split(), "GET", "hot:__rand_int__"], text=True)
-    fields = output.splitlines()[-1].replace('"', "").split(",")
-    cpu = cpu_seconds(server.process.pid) - cpu
-    return float(fields[1]), float(fields[6]), cpu * 1e6 / HOT_GETS
-
-
-def compare_hot_keys(server):
-    """Rows that compare it with a server that has only the hot keys, and no cloud tier."""
-    peer = Server("peer", args.peer_port)
-    try:
-        directory = f"{args.work}/peer"
-        client = peer.start(cloud_tier="", cloud_tier_local_limit="", data_dir=directory)
-        client.pipeline([("SET", *pair) for pair in HOT.items()])
-        pairs = [(hot_run(peer), hot_run(server)) for _ in range(HOT_ROUNDS)]
-    finally:
-        peer.kill()
-    ratios = sorted(tiered[0] / plain[0] for plain, tiered in pairs)
-
-    def medians(at, form):
-        return " / ".join(form.format(statistics.median(it[at] for it in runs)) for runs in zip(*pairs))
-
-    return {
-        "Hot GETs per second, without / with the tier": medians(0, "{:,.0f}"),
-        "Their ratio": f"{statistics.median(ratios):.2f} ({ratios[0]:.2f}-{ratios[-1]:.2f})",
-        "Their 99th percentile": medians(1, "{:.1f}") + " ms",
-        "CPU for each": medians(2, "{:.2f}") + " µs",
-    }
-
-
-def bench(server):
-    client = server.start()
-    client.pipeline([("SET", *pair) for pair in HOT.items()])
-    began = time.monotonic()
-    load(client, range(KEYS))
-    seconds, loaded = time.monotonic() - began, info(client)
-    # After a crash the hot keys have to come from the bucket.
-    server.kill()
-    client = server.start()
-    expect("hot keys", client.pipeline([("GET", name) for name in HOT]), list(HOT.values()))
-    hot_rows = compare_hot_keys(server)
-    sample = random.Random(seed()).sample(range(KEYS), min(KEYS, 5500))
-    latencies = []
-    for number in sample[:500]:
-        misses, began = info(client)["misses"], time.monotonic()
-        verify(client, [number])
-        elapsed = time.monotonic() - began
-        latencies += [elapsed * 1000] * (info(client)["misses"] > misses)
-    began = time.monotonic()
-    verify(client, sample)
-    rate = len(sample) / (time.monotonic() - began)
-    read, began = info(client), time.monotonic()
-    verify(client, range(KEYS))
-    scan_seconds = time.monotonic() - began
-    expect("DBSIZE", client("DBSIZE"), KEYS + len(HOT))
-    expect("refused writes", loaded["disk_refused_writes"], 0)
-    latencies = sorted(latencies) or [0]
-    percentile = lambda part: latencies[int(len(latencies) * part)]
-    rows = {
-        "Data": f"{args.data} MiB in values of {args.value} bytes",
-        "Local / remote": f"{read['local_bytes'] // MIB} / {read['remote_bytes'] // MIB} MiB",
-        "Load": f"{args.data / seconds:.0f} MiB/s, {loaded['put_requests']} PUTs",
-        **hot_rows,
-        "Miss, median / 99th percentile": f"{percentile(0.5):.1f} / {percentile(0.99):.1f} ms",
-        "Random reads": f"{len(sample)} at {rate:,.0f} per second",
-        "Misses / GET requests": f"{read['misses']} / {read['get_requests']}",
-        "Every value read and verified, in order": f"{args.data / scan_seconds:.0f} MiB/s",
-    }
-    print("| Measure | Result |\n|---|---|")
-    print("\n".join(f"| {name} | {result} |" for name, result in rows.items()))
-
-
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-the_server = Server("server", args.port, args.control_group)
+the_server = Server("server")
 try:
-    (check if args.mode == "check" else bench)(the_server)
+    check(the_server)
 except BaseException:
     subprocess.run(["tail", "-n", "20", the_server.log], stdout=sys.stderr, check=False)
     raise

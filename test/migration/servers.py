@@ -1,4 +1,4 @@
-"""The servers of `scripts/check migration` and `scripts/bench migration`."""
+"""The servers of `scripts/check migration` and its neighbors."""
 
 import os
 import subprocess
