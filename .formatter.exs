@@ -1,7 +1,7 @@
 [
   locals_without_parens: [defnif: 1],
   inputs: [
-    "{mix,cargo_compiler,.formatter}.exs",
+    "{mix,.formatter}.exs",
     "{bench,compilers,config,lib,test}/**/*.{ex,exs}",
     "scripts/lib/**/*.exs",
     "examples/*/{mix,.formatter}.exs",

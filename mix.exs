@@ -1,5 +1,5 @@
 # These Mix compilers have to exist before lib/ is compiled.
-Code.require_file("cargo_compiler.exs", __DIR__)
+Code.require_file("compilers/cargo.exs", __DIR__)
 Code.require_file("compilers/stamp.exs", __DIR__)
 
 defmodule FerricStore.MixProject do
@@ -9,11 +9,8 @@ defmodule FerricStore.MixProject do
            |> Regex.run(File.read!(Path.join(__DIR__, "Cargo.toml")))
            |> List.last()
 
-  # The product crates. Cargo.toml names each of them, so the package must contain them all. Cargo
-  # also insists on the crates that their tests depend on.
-  @crates ~w(archive bucket cluster commands config consensus engine executor fields io load lua net
-             nif providers rdb resp runtime search server sharding state testing/features
-             testing/harness testing/support tools values volumes)
+  # Cargo insists on the crates that the product's tests depend on.
+  @test_crates ~w(native/testing/features native/testing/support)
 
   # scripts/release adds these to the package. A checkout has none, because its sources may differ
   # from those of the precompiled libraries.
@@ -152,12 +149,17 @@ defmodule FerricStore.MixProject do
       licenses: ["Apache-2.0"],
       links: %{},
       files:
-        ~w(lib mix.exs cargo_compiler.exs README.md CHANGELOG.md LICENSE Cargo.toml Cargo.lock .cargo) ++
+        ~w(lib mix.exs README.md CHANGELOG.md LICENSE Cargo.toml Cargo.lock .cargo) ++
           ~w(native/README.md native/testing/README.md bench/README.md native/consensus/plain) ++
           ~w(compilers native/lua/build.rs) ++
           Enum.filter(@release_files, &File.exists?(Path.join(__DIR__, &1))) ++
-          for(crate <- @crates, part <- ~w(src Cargo.toml), do: "native/#{crate}/#{part}")
+          for(crate <- crates(), part <- ~w(src Cargo.toml), do: "#{crate}/#{part}")
     ]
+  end
+
+  defp crates do
+    manifests = Path.wildcard(Path.join(__DIR__, "native/*/Cargo.toml"))
+    Enum.map(manifests, &Path.relative_to(Path.dirname(&1), __DIR__)) ++ @test_crates
   end
 
   defp docs do

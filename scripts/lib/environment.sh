@@ -57,7 +57,7 @@ build_release() {
 
 # release_inputs <checksum program>: contents, because timestamps can go back.
 release_inputs() {
-  find mix.exs cargo_compiler.exs compilers Cargo.toml Cargo.lock .cargo lib config rel native dashboard/src \
+  find mix.exs compilers Cargo.toml Cargo.lock .cargo lib config rel native dashboard/src \
     "${FERRIC_DEPS:-deps}/" -name target -prune -o -type f -exec "$1" {} + | sort
   local variables='FERRIC_(PROFILE|PORTABLE|S3)=|FERRICSTORE_LIBRARY=|CFLAGS=|RUSTFLAGS='
   env | sed -En "/^($variables|CARGO_(BUILD|PROFILE)_)/p" | sort

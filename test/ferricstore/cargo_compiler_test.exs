@@ -241,7 +241,7 @@ defmodule Mix.Tasks.Compile.CargoTest do
 
   defp project(top, name) do
     app = Path.join(top, name)
-    write(app, "cargo_compiler.exs", File.read!("cargo_compiler.exs"))
+    File.mkdir_p!(app)
     File.cp_r!("compilers", Path.join(app, "compilers"))
 
     write(app, "mix.exs", """
@@ -252,7 +252,7 @@ defmodule Mix.Tasks.Compile.CargoTest do
           do: :code.load_binary(module, [], code)
     else
       parts = ~w(cargo/command cargo/sources cargo/build precompiled/download precompiled/archive)
-      files = ["cargo_compiler.exs" | Enum.map(["target" | parts], &("compilers/" <> &1 <> ".exs"))]
+      files = Enum.map(["cargo", "target" | parts], &("compilers/" <> &1 <> ".exs"))
       File.write!(cache, :erlang.term_to_binary(Enum.flat_map(files, &Code.require_file/1)))
     end
 

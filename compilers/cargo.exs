@@ -40,7 +40,7 @@ defmodule Mix.Tasks.Compile.Cargo do
   @tool "ferricstore-tool"
   @products %{"ferric-nif" => @library, "ferric-tools" => @tool}
   @prebuilt "FERRICSTORE_LIBRARY"
-  @root __DIR__
+  @root Path.dirname(__DIR__)
 
   @impl Mix.Task.Compiler
   def run(arguments) do
