@@ -135,6 +135,7 @@ spec:
           envFrom:
             - secretRef: { name: "ferricstore" }
           env:
+            - { name: FERRICSTORE_BIND_SCHEDULERS, value: "off" }
             - { name: FERRICSTORE_CLUSTER_AUTO_REPLACE, value: "on" }
             - { name: FERRICSTORE_CLUSTER_PORT, value: "6381" }
             - { name: FERRICSTORE_DATA_DIR, value: "/data" }

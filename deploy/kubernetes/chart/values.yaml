@@ -31,8 +31,8 @@ filesSecretName: ""
 backupClaimName: ""
 
 # The variables of docs/reference/configuration.md without FERRICSTORE_; "" leaves one at its default. The chart itself sets
-# FERRICSTORE_NODE_NAME and FERRICSTORE_CLUSTER_NODES. Here DISTRIBUTION defaults to off, and
-# CLUSTER_AUTO_REPLACE to on. With several groups, CLUSTER_BOOTSTRAP defaults to off.
+# FERRICSTORE_NODE_NAME and FERRICSTORE_CLUSTER_NODES. Here DISTRIBUTION and BIND_SCHEDULERS default
+# to off, and CLUSTER_AUTO_REPLACE to on. With several groups, CLUSTER_BOOTSTRAP defaults to off.
 settings:
   # BEGIN GENERATED from the table in native/config
   PORT: 6379
@@ -139,8 +139,7 @@ settings:
   THREADS: ""
   WATCHDOG_TIMEOUT: ""
   SPREAD_CLIENTS: ""
-  # Pods share the machine's cores, and cannot see each other.
-  BIND_SCHEDULERS: "off"
+  BIND_SCHEDULERS: ""
   SAVE_RDB: ""
   RDB_DIR: ""
   DBFILENAME: ""

@@ -144,6 +144,8 @@ sentinel-data: {{ int ($dataPort | default 6383) }}
 {{- /* END GENERATED */}}
 {{- /* The chart's own defaults. */}}
 {{- $_ := set $defaults "DISTRIBUTION" "off" }}
+{{- /* Pods share the cores of a machine, and cannot see each other. */}}
+{{- $_ := set $defaults "BIND_SCHEDULERS" "off" }}
 {{- if gt (int (first .).Values.replicas) 1 }}
 {{- $_ := set $defaults "CLUSTER_AUTO_REPLACE" "on" }}
 {{- end }}

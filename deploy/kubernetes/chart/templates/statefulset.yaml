@@ -125,7 +125,7 @@ spec:
           envFrom:
             - secretRef: { name: {{ .Values.secretName | default $name | quote }} }
           env:
-            {{- range $setting := concat (keys .Values.settings) (list "DISTRIBUTION" "CLUSTER_AUTO_REPLACE") | uniq | sortAlpha }}
+            {{- range $setting := concat (keys .Values.settings) (list "DISTRIBUTION" "BIND_SCHEDULERS" "CLUSTER_AUTO_REPLACE") | uniq | sortAlpha }}
             {{- with include "ferricstore.setting" (list $ $setting) }}
             - { name: FERRICSTORE_{{ $setting }}, value: {{ include "ferricstore.literal" . }} }
             {{- end }}
