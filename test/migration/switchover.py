@@ -7,7 +7,15 @@ from contextlib import ExitStack
 import distance
 from balancer import Balancer
 from distance import FAR
-from scenario import BULLMQ, await_jobs, expect_smooth_moves, launch, start_bullmq, tool, verify
+from scenario import (
+    BULLMQ,
+    await_jobs,
+    expect_smooth_moves,
+    launch,
+    start_bullmq,
+    tool,
+    verify,
+)
 from servers import Node
 from support import HOST, form_cluster, wait_until
 

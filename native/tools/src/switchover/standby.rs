@@ -129,7 +129,7 @@ fn check_way_back(run: &mut Switchover) -> Outcome<()> {
     }
     // A remote A means its own loopback interface.
     let opened = (is_same_machine || !is_local(address)).then(|| Connection::open(address));
-    let why = match opened.map(|it| it.and_then(|mut it| Ok(it.ask(&["INFO"])?))) {
+    let why = match opened.map(|it| it.and_then(|mut it| it.ask(&["INFO"]))) {
         Some(Ok(info)) => {
             let there = Fields::split(text(&info).lines(), ':');
             let own = b.info()?;

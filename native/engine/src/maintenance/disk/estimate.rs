@@ -38,7 +38,7 @@ pub fn usable_space(io: &dyn Io, dir: &Path) -> Result<(u64, u64)> {
     let mut stored = 0;
     for path in io.list(dir)? {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        let is_reserve = is_reserve_file(&name);
+        let is_reserve = is_reserve_file(name);
         if !is_reserve && !name.starts_with(PREFIX) && !name.starts_with(MERGED_PREFIX) {
             continue;
         }

@@ -54,7 +54,7 @@ impl Server {
             self.node.acl.check(
                 account,
                 session.client(),
-                acl::Request { entry, args, scope: scope },
+                acl::Request { entry, args, scope },
                 origin,
                 version,
             )?;

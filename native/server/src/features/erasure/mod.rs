@@ -1,6 +1,6 @@
 //! Erasure: removes deleted, overwritten and expired data from the files of a group's nodes.
 //!
-//! A command only writes a new [record](crate::features::erasure::record). A thread on every node acts on it:
+//! A command only writes a new [record]. A thread on every node acts on it:
 //! the leader [prepares](prepare) the log, and then [each node](local) compacts its own files. It
 //! [reports](leader) its progress in the record, from which the [status] is made.
 

@@ -176,7 +176,7 @@ fn the_schedule_does_not_replace_a_whole_file_with_one_groups_keys() {
     scene.store.run("SET k 2");
     let server = &scene.store.server;
     server.config().set(&[(b"save", b"1 1")]).expect("set");
-    Replication::of(&server).saving.history.lock().ended =
+    Replication::of(server).saving.history.lock().ended =
         Some(time::now() - Duration::from_secs(1));
     let mut routes = Routes::new(&Default::default(), "node");
     routes.is_sharded = true;

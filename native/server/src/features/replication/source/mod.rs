@@ -6,7 +6,7 @@
 //!     └──────────────── acknowledging thread ◄──────────── committed offset ◄────┘
 //! ```
 //!
-//! All state of a migration is in two [records](super::source::records) of the store.
+//! All state of a migration is in two [records] of the store.
 //! Commands only change the records, and a thread on the leader acts on them. Each batch of the
 //! source's commands is one transaction with the new position, so a restart or a failover applies
 //! nothing twice. With a FerricStore server as its source, the store is a [standby].

@@ -15,7 +15,7 @@ const DOCUMENTS: &str = "HSET a n 1 tag x; HSET b n 2 tag x; HSET c n 3 tag y; H
 fn wait_for_builds(world: &World) {
     for server in world.servers.iter().filter(|server| server.serves()) {
         wait_until!(
-            Search::of(&server).index_count() == 1 && Search::of(&server).building_count() == 0
+            Search::of(server).index_count() == 1 && Search::of(server).building_count() == 0
         );
     }
 }
@@ -56,7 +56,7 @@ fn rows_and_id(reply: &str) -> (&str, &str) {
 }
 
 fn cursor_count(world: &World) -> usize {
-    world.servers.iter().map(|server| Search::of(&server).cursors().count()).sum()
+    world.servers.iter().map(|server| Search::of(server).cursors().count()).sum()
 }
 
 #[test]
