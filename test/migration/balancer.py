@@ -43,12 +43,15 @@ class Balancer:
         """From now on, sends new connections to the server that reports the role `master`."""
 
         def check(port: int) -> None:
-            with suppress(OSError):
-                client = Client(port)
-                while True:
-                    if client("ROLE")[0] == "master":
-                        self.targets = [port]
-                    time.sleep(CHECK_INTERVAL_S)
+            while True:
+                # A switchover closes this connection too.
+                with suppress(OSError):
+                    client = Client(port)
+                    while True:
+                        if client("ROLE")[0] == "master":
+                            self.targets = [port]
+                        time.sleep(CHECK_INTERVAL_S)
+                time.sleep(CHECK_INTERVAL_S)
 
         for port in ports:
             spawn(check, port)

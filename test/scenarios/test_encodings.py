@@ -118,8 +118,10 @@ def test_our_files_and_payloads_are_read(server, peer):
     assert differing(ours, theirs, set(keys) - refused) == []
 
 
-def test_a_replica_reads_all_without_a_setting(server, peer):
-    store = server(serve_replicas="on").launch()
+def test_a_replica_reads_all_by_its_handshake(server, peer):
+    # Valkey names its version, which counts whatever the target is.
+    target = "redis7" if peer.target == "valkey" else "auto"
+    store = server(serve_replicas="on", serve_replicas_target=target).launch()
     ours, theirs = store.connect(), peer.launch().connect()
     keys = fill(ours)
     theirs("REPLICAOF", HOST, store.port)

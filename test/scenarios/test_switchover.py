@@ -270,7 +270,7 @@ def test_a_second_run_reports_that_redis_has_restarted_without_the_data(
     replica.kill()
     replica.launch().connect()
     status, text = tool(store, "switchover", store.port, replica.port)
-    assert status == 2 and "has 0 keys where" in text
+    assert status == 2 and "has 0 keys without a TTL where" in text
 
 
 def test_a_cut_back_is_refused_while_redis_is_paused(
@@ -289,10 +289,11 @@ def test_a_cut_back_is_refused_while_redis_is_paused(
 def test_a_way_back_that_does_not_lead_to_the_successor_is_refused_before_the_fence(
     server: Servers,
 ) -> None:
-    old, new = (server(serve_replicas="on").launch() for _ in range(2))
+    old, new, other = (server(serve_replicas="on").launch() for _ in range(3))
     old.connect()
     attach(new, old.port)
-    for port in (old.port, free_port()):
+    attach(other, old.port)
+    for port in (old.port, other.port, free_port()):
         status, text = tool(old, "switchover", old.port, new.port, "--follow", f"{HOST}:{port}")
         assert status == 2 and "could not follow" in text
         old.client()("INCR", "n")

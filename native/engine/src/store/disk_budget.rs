@@ -14,6 +14,7 @@
 //! | Quantity | Meaning |
 //! |---|---|
 //! | wanted | The largest write that is waiting |
+//! | left | Also without what a running round needs beyond compaction's part |
 //! | comfortable | Space is *tight* while the spare slack is less than this |
 //! | end | The address up to which a [`Tier`] may write: `position`, and its share of `left` |
 //! | floor | An end that deletions get from the reserve when compaction has nothing left to do |

@@ -87,7 +87,7 @@ fn events_name_their_object_and_outcome_but_no_secret() {
     ] {
         assert_eq!(events_of(&mut fixture, command), [event]);
     }
-    let code = b"#!lua name=shop\nredis.register_function('f', function() return 'secret' end)";
+    let code = b"#!lua name=shop\n-- https://example.com @param\nredis.register_function('f', function() return 'secret' end)";
     fixture.feed(&encode(&[b"FUNCTION", b"LOAD", code]));
     assert_eq!(texts(&fixture), ["ran function load '#!lua name=shop' outcome=ok"]);
 }

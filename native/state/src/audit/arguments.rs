@@ -33,6 +33,9 @@ pub(super) fn of_command(entry: &CommandEntry, args: Args<'_>, is_valid: bool) -
         let is_listed = secrets.binary_search(&at).is_ok();
         let is_secret = match name {
             _ if is_token(arg) => return quoted(id_of_key(&key_of(arg)).as_bytes()),
+            // The first line names the library. Its code may contain anything.
+            "function|load" => return quoted(arg.split(|it| *it == b'\n').next().unwrap_or(arg)),
+            "function|restore" if at == 2 => return format!("({} bytes)", arg.len()),
             _ if has_login(arg) || follows_login_word(name, &args[..at]) => true,
             "config|set" => match ferric_config::table::parameter(args[at - at % 2]) {
                 Some((_, setting)) => at % 2 == 1 && (is_listed || setting.is_secret || !is_valid),
@@ -48,9 +51,6 @@ pub(super) fn of_command(entry: &CommandEntry, args: Args<'_>, is_valid: bool) -
             "acl|deluser" | "acl|getuser" => false,
             "ferricstore.token|revoke" => !is_id(arg),
             "ferricstore.follow|start" => is_option(args[at - 1], "key"),
-            // The first line names the library. Its code may contain anything.
-            "function|load" => return quoted(arg.split(|it| *it == b'\n').next().unwrap_or(arg)),
-            "function|restore" if at == 2 => return format!("({} bytes)", arg.len()),
             _ => is_listed,
         };
         if is_secret { HIDDEN.into() } else { quoted(arg) }

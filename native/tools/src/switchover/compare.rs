@@ -106,20 +106,25 @@ pub(super) fn missing_data(a: &mut Side, b: &mut Side) -> Outcome<Option<String>
             [&of_a, &of_b].map(|it| it.0.get(db).map_or("no keys", String::as_str));
         return Ok(Some(format!("has {found} in {db} instead of {wanted}")));
     }
+    // The report has said so if they cannot be read.
     let (Ok(of_a), Ok(of_b)) = (libraries(a)?, libraries(b)?) else { return Ok(None) };
     let names = differing(&of_a, &of_b);
     Ok((!names.is_empty()).then(|| format!("differs in the function libraries {names}")))
 }
 
-/// The number of keys in all databases.
-pub(super) fn total_keys(side: &mut Side) -> Outcome<u64> {
-    let number = |line: &String| line.split(' ').next()?.parse::<u64>().ok();
-    Ok(key_counts(side)?.0.values().filter_map(number).sum())
+/// The number of keys without a TTL in all databases.
+pub(super) fn lasting_keys(side: &mut Side) -> Outcome<u64> {
+    let lasting = |line: &String| {
+        let counts = Fields::split(line.split(','), '=');
+        let [keys, expires] = ["keys", "expires"].map(|it| counts.get(it).parse().unwrap_or(0_u64));
+        keys.saturating_sub(expires)
+    };
+    Ok(side.section("keyspace")?.0.values().map(lasting).sum())
 }
 
-/// A phrase for each database, which begins with its number of keys.
+/// A phrase for each database.
 fn key_counts(side: &mut Side) -> Outcome<Fields> {
-    let mut databases = Fields::split(text(&side.ask(&["INFO", "keyspace"])?).lines(), ':');
+    let mut databases = side.section("keyspace")?;
     for line in databases.0.values_mut() {
         let counts = Fields::split(line.split(','), '=');
         *line = format!("{} keys ({} with a TTL)", counts.get("keys"), counts.get("expires"));
@@ -127,7 +132,7 @@ fn key_counts(side: &mut Side) -> Outcome<Fields> {
     Ok(databases)
 }
 
-fn libraries(side: &mut Side) -> Listing {
+pub(super) fn libraries(side: &mut Side) -> Listing {
     let library = |reply| {
         let fields = Fields::of_map(reply);
         (fields.get("library_name").to_owned(), fields.get("library_code").to_owned())

@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::compare::{differences, missing_data, total_keys};
+use super::compare::{differences, lasting_keys, libraries, missing_data};
 use super::side::{Fields, Side};
 use super::{MAX_LAG_MS, POLL_INTERVAL, Promotion, Switchover, say};
 use crate::Outcome;
@@ -52,13 +52,10 @@ pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
         .into());
     }
     let mut differences = differences(&mut run.a, &mut run.b)?;
-    if run.b.section("persistence")?.get("aof_enabled") == "0" {
-        differences
-            .push("it has no append-only file, so a crash loses what it has not saved".into());
-    }
+    differences.extend(risks(run)?);
+    differences.extend(check_pause(run)?);
     run.report(differences)?;
     check_promotion(&mut run.b)?;
-    check_pause(run)?;
     let [a, b] = [&mut run.a, &mut run.b].map(|it| it.ask(&["INFO", "server"]));
     if is_clock_ahead(&text(&b?), &text(&a?)) {
         let effect = "so keys would expire early; correct the clocks";
@@ -78,7 +75,7 @@ pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
             loss => loss,
         };
         // Its clients may have changed values, which no count shows.
-        if loss.is_none() && run.b.info()?.get("slave_read_only") == "0" && !has_same_data(run)? {
+        if loss.is_none() && is_writable(&mut run.b)? && !has_same_data(run)? {
             return Ok(Promotion::Refused(
                 "is a writable replica with other data (`verify` names it)".into(),
             ));
@@ -102,13 +99,14 @@ pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
 /// Refuses to call a switchover done if Redis has come back with an older file.
 fn check_restart(run: &mut Switchover, progress: &str) -> Outcome<()> {
     if progress != promoted(&mut run.b)? {
-        let (own, found) = (total_keys(&mut run.a)?, total_keys(&mut run.b)?);
+        let (own, found) = (lasting_keys(&mut run.a)?, lasting_keys(&mut run.b)?);
         if found < own {
             let Switchover { a, b, .. } = run;
             return Err(format!(
-                "{b} has taken over, but has restarted since, and has {found} keys where {a} has \
-                 {own}. If its clients have deleted the others, nothing remains to be done. \
-                 Otherwise keep clients away from it, and send {a} FERRICSTORE.FOLLOW STOP FORCE"
+                "{b} has taken over, but has restarted since, and has {found} keys without a TTL \
+                 where {a} has {own}. If the others were deleted or evicted there, nothing remains \
+                 to be done. To give up the writes on {b} instead, keep clients away from it, and \
+                 send {a} FERRICSTORE.FOLLOW STOP FORCE"
             )
             .into());
         }
@@ -120,17 +118,38 @@ fn promoted(redis: &mut Side) -> Outcome<String> {
     Ok(format!("{PROMOTED}.{}", redis.section("server")?.get("run_id")))
 }
 
-/// Redis 7 shows a pause nowhere. It suspends PFCOUNT like a write, and a replica allows that.
-fn check_pause(run: &Switchover) -> Outcome<()> {
-    let began = Instant::now();
+/// What the operator should know of Redis before the fence.
+fn risks(run: &mut Switchover) -> Outcome<Vec<String>> {
+    let mut lines = Vec::new();
+    if run.b.section("persistence")?.get("aof_enabled") == "0" {
+        lines.push("it has no append-only file, so a crash loses what it has not saved".into());
+    }
+    if is_writable(&mut run.b)? {
+        lines
+            .push("it has replica-read-only off, so writes wait while all data is compared".into());
+    }
+    if let Err(why) = libraries(&mut run.a)?.and(libraries(&mut run.b)?) {
+        lines.push(format!("cannot compare the function libraries: {why}"));
+    }
+    Ok(lines)
+}
+
+fn is_writable(replica: &mut Side) -> Outcome<bool> {
+    Ok(replica.info()?.get("slave_read_only") == "0")
+}
+
+/// Refuses a paused Redis, or returns a line for the report if it cannot tell. Redis 7 shows a pause
+/// nowhere, but suspends PFCOUNT like a write, and a replica allows that.
+fn check_pause(run: &Switchover) -> Outcome<Option<String>> {
     let mut probe = Connection::open(&run.options.endpoints[1])?;
     probe.set_timeout(Some(PROBE_TIMEOUT))?;
-    if probe.ask(&["PFCOUNT", "ferricstore switchover"]).is_err()
-        && began.elapsed() >= PROBE_TIMEOUT
-    {
-        return Err(format!("{} would hold writes back; send it CLIENT UNPAUSE", run.b).into());
+    let began = Instant::now();
+    match probe.ask(&["PFCOUNT", "ferricstore switchover"]) {
+        Err(_) if began.elapsed() >= PROBE_TIMEOUT / 2 => {
+            Err(format!("{} would hold writes back; send it CLIENT UNPAUSE", run.b).into())
+        }
+        reply => Ok(reply.err().map(|why| format!("cannot check for a pause: {why}"))),
     }
-    Ok(())
 }
 
 /// For when Redis's positions prove nothing, as after its restart.

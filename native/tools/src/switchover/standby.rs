@@ -1,5 +1,6 @@
 //! A switchover to a standby.
 
+use std::net::TcpStream;
 use std::time::Instant;
 
 use super::compare::differences;
@@ -22,7 +23,7 @@ pub(super) fn switch(run: &mut Switchover, source: &Fields) -> Outcome<()> {
         return Err(format!("{} is not a standby of the data on {}", run.b, run.a).into());
     }
     check_login(run, &standby)?;
-    check_way_back(run)?;
+    check_way_back(run, &standby)?;
     // A source that is fenced already gets its writes back only by the timeout below.
     let status = match run.may_be_fenced {
         true => run.b.status()?,
@@ -119,29 +120,34 @@ fn check_login(run: &mut Switchover, standby: &Fields) -> Outcome<()> {
     })
 }
 
-/// Checks that the address of `--follow` is B's, as far as this machine can tell.
-fn check_way_back(run: &mut Switchover) -> Outcome<()> {
+/// Refuses an address of `--follow` that is known not to be B's. A may have other routes and
+/// certificates than this program, so most failures here prove nothing.
+fn check_way_back(run: &mut Switchover, standby: &Fields) -> Outcome<()> {
     let Switchover { a, b, options, .. } = run;
     let address = &options.follow.source;
-    let is_same_machine = is_local(&options.endpoints[0]);
     if !options.follow.is_wanted {
         return Ok(());
     }
     // A remote A means its own loopback interface.
-    let opened = (is_same_machine || !is_local(address)).then(|| Connection::open(address));
-    let why = match opened.map(|it| it.and_then(|mut it| it.ask(&["INFO"]))) {
-        Some(Ok(info)) => {
-            let there = Fields::split(text(&info).lines(), ':');
-            let own = b.info()?;
-            let names = ["role", "master_host", "master_port"];
-            if names.iter().all(|name| there.get(name) == own.get(name))
-                && !there.get("ferricstore_version").is_empty()
-            {
+    let is_same_network = is_local(&options.endpoints[0]) || !is_local(address);
+    let opened = is_same_network.then(|| Side::open(address, options.timeout));
+    let why = match opened {
+        Some(Ok(mut there)) => {
+            let is_b = match there.state() {
+                Ok(state) => state.get("name") == standby.get("name"),
+                // The login needs only the rights of a follower.
+                Err(_) => there.is_ferricstore && there.info()?.get("role") == "slave",
+            };
+            if is_b {
                 return Ok(());
             }
-            "that is another server".into()
+            "that is another server"
         }
-        Some(Err(why)) if is_same_machine && !why.to_string().contains("NOPERM") => why.to_string(),
+        Some(Err(_))
+            if is_local(address) && TcpStream::connect(address.host_and_port()).is_err() =>
+        {
+            "nothing listens there"
+        }
         _ => {
             say(&format!("This machine cannot check that {a} reaches {b} at {address}."));
             return Ok(());

@@ -27,7 +27,7 @@ use crate::table::{Command, Flag};
 
 pub use modules::{comparable, is_known as knows_module};
 pub use restore::check_payload;
-pub use target::{Flavor, Loss, Target};
+pub use target::{Flavor, Loss, StreamWidth, Target};
 pub use write::{Encoding, write_value};
 
 /// Values with up to this many bytes in pages are dumped if the machine has the memory, because

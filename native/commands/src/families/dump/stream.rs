@@ -13,7 +13,7 @@ use ferric_values::stream::{Delta, Id, Idempotence, Order, Retention, Stream, UN
 use smallvec::SmallVec;
 
 use super::group::{Reading, Source};
-use super::target::{Flavor, Loss, Target};
+use super::target::{Flavor, Loss, StreamWidth, Target};
 
 /// A delta cannot be applied because it has a duplicate or is out of order.
 const MALFORMED: Error = Error::Malformed("the stream is malformed");
@@ -47,9 +47,9 @@ pub(super) fn write(
     pages: &mut dyn PageSource,
     target: Target,
 ) -> Result<(), PageFault> {
-    let width = target.width();
-    // A Redis that would misread an ambiguous length does not know the latest form, and refuses it.
-    let can_guard = width == Width::Shortest && target.flavor != Flavor::Valkey;
+    let is_padded = target.width() == StreamWidth::Padded;
+    let width = if is_padded { Width::Padded } else { Width::Shortest };
+    let can_guard = target.width() == StreamWidth::Guarded;
     let (mut nodes, view) = (StreamWriter::with_width(NO_LIMITS, width), stream.view());
     let mut form = form(stream, target);
     if writer.is_file() {

@@ -3,7 +3,6 @@
 use std::fmt;
 
 use ferric_engine::{Entry, PageSource};
-use ferric_rdb::packed::listpack::Width;
 use ferric_values::hash::Hash;
 use ferric_values::keyed::in_parts;
 use ferric_values::stream::Stream;
@@ -62,6 +61,18 @@ impl Flavor {
     }
 }
 
+/// How a stream's elements are written whose lengths servers
+/// [disagree about](ferric_rdb::packed::listpack::Width).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StreamWidth {
+    /// For releases before Redis 8.8 and Valkey 9.1.
+    Padded,
+    /// For those and later ones.
+    Shortest,
+    /// The same in the form of Redis 8.8, which a server that would misread them refuses.
+    Guarded,
+}
+
 /// The server that is to read a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Target {
@@ -69,8 +80,8 @@ pub struct Target {
     pub flavor: Flavor,
     /// The server has RedisJSON and RedisBloom, or valkey-json.
     pub has_modules: bool,
-    /// How it reads the ambiguous lengths of a stream's elements. `None` for the flavor's usual way.
-    pub width: Option<Width>,
+    /// `None` for the flavor's usual one.
+    pub width: Option<StreamWidth>,
 }
 
 /// Something that a target cannot hold.
@@ -107,12 +118,13 @@ impl Target {
     /// A FerricStore server of any release.
     pub const ANY: Target = Target { flavor: Flavor::Any, has_modules: true, width: None };
     /// The reader of a DUMP payload, or of what `SAVE` or `redis-cli --rdb` has saved.
-    pub const UNKNOWN: Target = Target { width: Some(Width::Shortest), ..Target::ANY };
+    pub const UNKNOWN: Target = Target { width: Some(StreamWidth::Guarded), ..Target::ANY };
 
-    pub(super) fn width(self) -> Width {
+    pub(super) fn width(self) -> StreamWidth {
         self.width.unwrap_or(match self.flavor {
-            Flavor::Redis8 | Flavor::Valkey => Width::Shortest,
-            Flavor::Any | Flavor::Redis7 | Flavor::Redis74 => Width::Padded,
+            Flavor::Redis8 => StreamWidth::Guarded,
+            Flavor::Valkey => StreamWidth::Shortest,
+            Flavor::Any | Flavor::Redis7 | Flavor::Redis74 => StreamWidth::Padded,
         })
     }
 

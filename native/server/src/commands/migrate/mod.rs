@@ -185,7 +185,7 @@ fn finish(
     if !options.copy && !delete_arrived(ctx, in_flight)? {
         return match in_flight.round {
             MAX_ROUNDS => Err(Fault::error(
-                "ERR a key keeps changing during the in_flight; stop writes to it and retry",
+                "ERR a key keeps changing during the migration; stop writes to it and retry",
             )),
             _ => Ok(false),
         };

@@ -8,8 +8,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::arguments::parse_i64_or_fault;
+use ferric_commands::families::dump::StreamWidth;
 use ferric_engine::Access;
-use ferric_rdb::packed::listpack::Width;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
@@ -81,7 +81,7 @@ fn replconf(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             // Only Redis 8 sends this, but its first releases hold no more than 7.4 does.
             b"capa" if is_option(value, "rdb-channel-repl") => {
                 state.introduction.flavor = Some(Flavor::Redis74);
-                state.introduction.width = Some(Width::Shortest);
+                state.introduction.width = Some(StreamWidth::Guarded);
             }
             b"capa" => state.reads_eof_mark |= is_option(value, "eof"),
             b"rdb-only" => match parse_i64_or_fault(value)? {
@@ -101,7 +101,11 @@ fn replconf(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
                 let mut numbers = value.split(|byte| *byte == b'.').map_while(parse_i64);
                 let version = [numbers.next(), numbers.next()].map(Option::unwrap_or_default);
                 state.introduction.flavor = (version >= [9, 0]).then_some(Flavor::Valkey);
-                state.introduction.width = (version < [9, 1]).then_some(Width::Padded);
+                state.introduction.width = Some(if version < [9, 1] {
+                    StreamWidth::Padded
+                } else {
+                    StreamWidth::Shortest
+                });
                 state.introduction.is_valkey = true;
             }
             b"ip-address" => state.introduction.host = Some(word(value)?),

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use ferric_commands::families::dump::{Flavor, Target};
-use ferric_rdb::packed::listpack::Width;
+use ferric_commands::families::dump::{Flavor, StreamWidth, Target};
 use ferric_runtime::sync::Mutex;
 
 use super::link::{End, Link};
@@ -27,8 +26,7 @@ pub struct Introduction {
     pub host: Option<String>,
     pub port: u16,
     pub flavor: Option<Flavor>,
-    /// Set if that differs from its flavor's usual one.
-    pub width: Option<Width>,
+    pub width: Option<StreamWidth>,
     pub is_valkey: bool,
     /// The name of a standby.
     pub standby: Option<String>,

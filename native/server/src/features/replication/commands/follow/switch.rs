@@ -150,7 +150,7 @@ fn check_writable(ctx: &mut Context<'_, '_>) -> Outcome {
         "its data exceeds maxmemory"
     } else if server.engine().paused().is_some()
         || server.engine().failure().is_some()
-        || engine_stats(ctx).disk_usable_bytes == 0
+        || server.engine().cloud().is_none() && engine_stats(ctx).disk_usable_bytes == 0
     {
         "its disk is full or has failed"
     } else if Archiving::of(server).is_some_and(|it| it.archiver().status().is_refusing_writes) {
