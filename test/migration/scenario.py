@@ -39,7 +39,9 @@ def longest_pause(report: str, begin: float, end: float) -> float:
     """The longest time without a reply that overlaps this period, as BullMQ saw it."""
     lines = [line.split() for line in report.splitlines() if line.startswith("pause ")]
     pauses = [(float(since), float(until)) for _, since, until in lines]
-    return max(until - since for since, until in pauses if since < end and until > begin)
+    # BullMQ reports only pauses of over 20 ms.
+    lengths = (until - since for since, until in pauses if since < end and until > begin)
+    return max(lengths, default=0)
 
 
 def expect_smooth_moves(
