@@ -40,6 +40,9 @@ use crate::node::min_replicas::is_short_of_replicas;
 /// The start of a successor's name if that is a Redis replica.
 const REDIS: &str = "redis:";
 const MAX_NAME_BYTES: usize = 1024;
+/// A successor needs this much free space, or else this much that compaction can free.
+const MIN_FREE_BYTES: u64 = 1 << 20;
+const MIN_USABLE_BYTES: u64 = 64 << 20;
 /// The bits of a [`Position::id`] that only CLAIM changes.
 pub(super) const CLAIM_MASK: u64 = u64::MAX << 32;
 
@@ -148,10 +151,7 @@ fn check_writable(ctx: &mut Context<'_, '_>) -> Outcome {
         "it has fewer followers than min-replicas-to-write, or than a restored cluster needs"
     } else if exceeds_maxmemory(ctx) {
         "its data exceeds maxmemory"
-    } else if server.engine().paused().is_some()
-        || server.engine().failure().is_some()
-        || server.engine().cloud().is_none() && engine_stats(ctx).disk_usable_bytes == 0
-    {
+    } else if server.engine().failure().is_some() || lacks_disk_space(ctx) {
         "its disk is full or has failed"
     } else if Archiving::of(server).is_some_and(|it| it.archiver().status().is_refusing_writes) {
         "its archive's backlog is full"
@@ -161,6 +161,15 @@ fn check_writable(ctx: &mut Context<'_, '_>) -> Outcome {
         return Ok(());
     };
     Err(format!("ERR the successor would refuse writes, because {why}").into())
+}
+
+fn lacks_disk_space(ctx: &Context<'_, '_>) -> bool {
+    let engine = ctx.caller.server.engine();
+    let stats = engine_stats(ctx);
+    // A cloud tier makes room by itself, and the log's files have some left on a full volume.
+    engine.paused().is_some()
+        || engine.cloud().is_none() && stats.disk_usable_bytes == 0
+        || stats.disk_free_bytes < MIN_FREE_BYTES && stats.disk_usable_bytes < MIN_USABLE_BYTES
 }
 
 /// `RELEASE`

@@ -69,6 +69,16 @@ fn a_standby_without_the_last_write_does_not_take_over() {
 }
 
 #[test]
+fn a_standby_on_a_full_volume_is_no_successor_before_a_write_has_failed() {
+    let (_source, standby, _address) = pair("PING", "CONFIG SET serve-replicas yes");
+    assert_eq!(state(&standby, "obstacle"), "");
+    standby.disk.disk_full_after(0);
+    ferric_test_support::eventually("it is refused", || {
+        state(&standby, "obstacle").contains("its disk is full")
+    });
+}
+
+#[test]
 fn a_cancelled_switchover_cannot_be_accepted_later() {
     let (source, standby, address) = pair("PING", "CONFIG SET serve-replicas yes");
     switch(&source, &standby, 2);
