@@ -1,7 +1,6 @@
 """Tests the reference of errors on made-up sources."""
 
-import unittest
-
+import pytest
 from docs.errors import Entry, normalize, sections
 
 TABLE = """
@@ -19,22 +18,20 @@ def page(source: str, *entries: Entry) -> str:
     return "\n".join(sections(normalize(TABLE + source), list(entries)))
 
 
-class Errors(unittest.TestCase):
-    def test_an_error_has_its_whole_text_and_the_class_of_its_code(self) -> None:
-        text = page('format!("OOM index {name} is \\\n    full")', LOST, FULL)
-        self.assertIn("### OOM index … is full\n**Safe to retry.** Delete.", text)
-
-    def test_an_error_without_advice_fails(self) -> None:
-        with self.assertRaisesRegex(SystemExit, "ERR lost\n  OOM new one"):
-            page('"OOM new one"')
-
-    def test_advice_without_an_error_fails(self) -> None:
-        with self.assertRaisesRegex(SystemExit, "no error starts with 'OOM index'"):
-            page('// "OOM index"', LOST, FULL)
-
-    def test_advice_cannot_make_an_unknown_outcome_safe(self) -> None:
-        self.assertIn("Not safe", page("", {**LOST, "retry": "Unavailable"}))
+def test_an_error_has_its_whole_text_and_the_class_of_its_code() -> None:
+    text = page('format!("OOM index {name} is \\\n    full")', LOST, FULL)
+    assert "### OOM index … is full\n**Safe to retry.** Delete." in text
 
 
-if __name__ == "__main__":
-    unittest.main()
+def test_an_error_without_advice_fails() -> None:
+    with pytest.raises(SystemExit, match="ERR lost\n  OOM new one"):
+        page('"OOM new one"')
+
+
+def test_advice_without_an_error_fails() -> None:
+    with pytest.raises(SystemExit, match="no error starts with 'OOM index'"):
+        page('// "OOM index"', LOST, FULL)
+
+
+def test_advice_cannot_make_an_unknown_outcome_safe() -> None:
+    assert "Not safe" in page("", {**LOST, "retry": "Unavailable"})

@@ -8,7 +8,6 @@ older call only after ENOSYS: with EPERM from `clone3`, glibc cannot start a thr
 import json
 import re
 import subprocess
-import unittest
 from collections import Counter
 from pathlib import Path
 
@@ -29,34 +28,32 @@ def system_calls() -> dict[str, int]:
     return {name: int(number) for name, number in found if name not in bounds}
 
 
-class Profile(unittest.TestCase):
-    def test_no_call_is_left_to_the_default_error(self) -> None:
-        calls = system_calls()
-        highest = max(number for name, number in calls.items() if name in NAMES)
-        unnamed = [name for name, number in calls.items() if number < highest and name not in NAMES]
-        self.assertEqual(unnamed, [], "allow these calls, or list them as refused")
-
-    def test_every_refusal_is_enosys(self) -> None:
-        self.assertEqual(PROFILE["defaultAction"], "SCMP_ACT_ERRNO")
-        self.assertEqual(PROFILE["defaultErrnoRet"], LINUX_ENOSYS)
-        for rule in RULES:
-            if rule["action"] != "SCMP_ACT_ALLOW":
-                self.assertEqual(rule["action"], "SCMP_ACT_ERRNO")
-                self.assertEqual(rule.get("errnoRet"), LINUX_ENOSYS)
-
-    def test_no_call_has_two_rules(self) -> None:
-        self.assertEqual([name for name, count in Counter(NAMES).items() if count > 1], [])
-
-    def test_io_uring_is_allowed_and_namespaces_are_not(self) -> None:
-        allowed = {
-            name
-            for rule in RULES
-            if rule["action"] == "SCMP_ACT_ALLOW" and "args" not in rule
-            for name in rule["names"]
-        }
-        self.assertLessEqual({"io_uring_setup", "io_uring_enter", "io_uring_register"}, allowed)
-        self.assertEqual(allowed & {"clone", "clone3", "unshare", "setns"}, set())
+def test_no_call_is_left_to_the_default_error() -> None:
+    calls = system_calls()
+    highest = max(number for name, number in calls.items() if name in NAMES)
+    unnamed = [name for name, number in calls.items() if number < highest and name not in NAMES]
+    assert unnamed == [], "allow these calls, or list them as refused"
 
 
-if __name__ == "__main__":
-    unittest.main()
+def test_every_refusal_is_enosys() -> None:
+    assert PROFILE["defaultAction"] == "SCMP_ACT_ERRNO"
+    assert PROFILE["defaultErrnoRet"] == LINUX_ENOSYS
+    for rule in RULES:
+        if rule["action"] != "SCMP_ACT_ALLOW":
+            assert rule["action"] == "SCMP_ACT_ERRNO"
+            assert rule.get("errnoRet") == LINUX_ENOSYS
+
+
+def test_no_call_has_two_rules() -> None:
+    assert [name for name, count in Counter(NAMES).items() if count > 1] == []
+
+
+def test_io_uring_is_allowed_and_namespaces_are_not() -> None:
+    allowed = {
+        name
+        for rule in RULES
+        if rule["action"] == "SCMP_ACT_ALLOW" and "args" not in rule
+        for name in rule["names"]
+    }
+    assert {"io_uring_setup", "io_uring_enter", "io_uring_register"} <= allowed
+    assert allowed & {"clone", "clone3", "unshare", "setns"} == set()

@@ -1,7 +1,5 @@
 """An example that is missed, or wrong output that matches, would pass the check unnoticed."""
 
-import unittest
-
 from pages import Page, matches
 
 MARKDOWN = """# Title
@@ -34,33 +32,27 @@ six: 6
 """
 
 
-class ExamplesTest(unittest.TestCase):
-    def test_every_unmarked_example_is_forgotten_until_it_has_run(self) -> None:
-        page = Page(MARKDOWN)
-        page.section("Title")[2].has_run = True
-        self.assertEqual(
-            [(it.section, it.text, it.output) for it in page.forgotten()],
-            [
-                ("Title", "bin/ferricstore health", None),
-                ("Title", "one \\\n  --flag", None),
-                ("Next", "four", "# Output\n"),
-                ("Next", "five", ""),
-                ("Next", "six: 6\n", None),
-            ],
-        )
-
-    def test_only_an_ellipsis_matches_other_text(self) -> None:
-        self.assertTrue(matches("OK\n…", "OK\nmore\nlines\n"))
-        self.assertFalse(matches("OK", "OK\nmore"))
-        self.assertFalse(matches("(integer) 2", "(integer) 3"))
-        self.assertFalse(matches("", "an error"))
-
-    def test_a_status_may_differ_in_its_counters_but_not_its_version(self) -> None:
-        shown = "leader  0.2.0  34709402  202  -  healthy  0.8 ms  ready"
-        self.assertTrue(matches(shown, "leader 0.2.0 0061ccad-dirty 7 - healthy 12.5 ms ready"))
-        self.assertFalse(matches(shown, shown.replace("0.2.0", "0.3.0")))
-        self.assertFalse(matches(shown, shown.replace("34709402", "")))
+def test_every_unmarked_example_is_forgotten_until_it_has_run() -> None:
+    page = Page(MARKDOWN)
+    page.section("Title")[2].has_run = True
+    assert [(it.section, it.text, it.output) for it in page.forgotten()] == [
+        ("Title", "bin/ferricstore health", None),
+        ("Title", "one \\\n  --flag", None),
+        ("Next", "four", "# Output\n"),
+        ("Next", "five", ""),
+        ("Next", "six: 6\n", None),
+    ]
 
 
-if __name__ == "__main__":
-    unittest.main()
+def test_only_an_ellipsis_matches_other_text() -> None:
+    assert matches("OK\n…", "OK\nmore\nlines\n")
+    assert not matches("OK", "OK\nmore")
+    assert not matches("(integer) 2", "(integer) 3")
+    assert not matches("", "an error")
+
+
+def test_a_status_may_differ_in_its_counters_but_not_its_version() -> None:
+    shown = "leader  0.2.0  34709402  202  -  healthy  0.8 ms  ready"
+    assert matches(shown, "leader 0.2.0 0061ccad-dirty 7 - healthy 12.5 ms ready")
+    assert not matches(shown, shown.replace("0.2.0", "0.3.0"))
+    assert not matches(shown, shown.replace("34709402", ""))
