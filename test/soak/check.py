@@ -159,6 +159,8 @@ class Soak:
             return all("expires=0" in it.split(",") for it in databases)
 
         wait_until("no key is left to expire", is_constant, 0.5)
+        # Each node measures the data itself, so a new leader might evict a little more.
+        leader_of(self.nodes)("CONFIG", "SET", "maxmemory", 0)
         digests = set()
         for node in self.nodes:
             # A follower might forward the reads.
