@@ -231,7 +231,11 @@ fn a_script_that_only_a_follower_has_reaches_the_next_leader() {
     let (mut world, [mut client]) = start([1]);
     world.pipe(2, 0).is_stalled = true;
     let digest = client.run(&mut world, "SCRIPT LOAD return(7)");
-    world.change_leader(2, false);
+    world.depose(false);
+    // An election takes longer than a message between two nodes.
+    world.pass(200);
+    world.elect(2);
+    world.exchange();
     assert_eq!(client.run(&mut world, &format!("EVALSHA {digest} 0")), "7");
 }
 
