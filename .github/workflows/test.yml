@@ -78,11 +78,11 @@ jobs:
         with:
           path: target/releases
           key: releases-${{ matrix.job }}-${{ hashFiles('scripts/lib/releases') }}
-      - name: Check out the libraries that scripts/check.d/search-clients lists
+      - name: Check out the libraries that scripts/check search-clients lists
         if: matrix.job == 'search'
         run: |
           sources="$RUNNER_TEMP/search"
-          awk '/^#   [a-z]/ && $4 ~ /^[a-z-]+\// { print $3, $4, $5 }' scripts/check.d/search-clients |
+          scripts/check search-clients --help | awk '/^  [a-z]/ && $3 ~ /^[a-z-]+\// { print $2, $3, $4 }' |
             while read -r folder repository revision; do
               git clone --quiet --filter=blob:none "https://github.com/$repository" "$sources/$folder"
               git -C "$sources/$folder" checkout --quiet "$revision"

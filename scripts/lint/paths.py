@@ -3,6 +3,7 @@
 Most full steps run rarely, so a path that a move left behind would otherwise stay unnoticed.
 """
 
+import fnmatch
 import re
 import subprocess
 import sys
@@ -32,7 +33,7 @@ FOREIGN = {
     "test/adapters/test/nebulex_2/test_helper.exs": "test/",
     "test/ferricstore/cargo_compiler_test.exs": "native/",
     "test/ferricstore/notices_test.exs": "native/",
-    "test/preload/check.py": "dashboard/",
+    "test/preload/test_preload.py": "dashboard/",
 }
 
 
@@ -54,7 +55,9 @@ def missing(file: str, line: str, known: set[str]) -> Iterator[str]:
             yield path
     for match in COMMAND.finditer(line):
         script = f"scripts/{match['entry']}.d/{match['name']}"
-        if script not in known and match["name"] not in PROSE:
+        module = f"test/*/test_{match['name'].replace('-', '_')}.py"
+        is_module = match["entry"] == "check" and fnmatch.filter(known, module)
+        if script not in known and not is_module and match["name"] not in PROSE:
             yield script
 
 

@@ -2,7 +2,7 @@
 
 from paths import missing, with_folders
 
-SCRIPTS = ["scripts/bench", "scripts/check", "scripts/check.d/crash"]
+SCRIPTS = ["scripts/bench", "scripts/check", "scripts/check.d/crash", "test/a/test_b_c.py"]
 KNOWN = with_folders([*SCRIPTS, "test/search/peers.py", "examples/shop/test/a.exs"])
 
 
@@ -34,5 +34,5 @@ def test_the_middle_of_another_path_is_ignored() -> None:
 
 
 def test_an_unknown_check_or_benchmark_is_reported() -> None:
-    line = "scripts/check crash --seed 1 && scripts/bench crash"
+    line = "scripts/check crash --seed 1 && scripts/check b-c && scripts/bench crash"
     assert missing_in(line) == ["scripts/bench.d/crash"]

@@ -7,8 +7,8 @@ import re
 import shutil
 import subprocess
 
-from servers import wait_for_archive
-from support import TIMEOUT_S, Server, free_port, wait_until
+from archive.servers import wait_for_archive
+from support import TIMEOUT_S, Server, free_port, run, wait_until
 
 GUIDE = pathlib.Path(__file__).parents[2] / "docs/operations/test-a-restore.md"
 KEYS = 2000
@@ -23,49 +23,35 @@ def expect_values(client):
         assert client("GET", f"key{number}") == value(number), number
 
 
-def is_copy_for_doctor(check, name, archive):
-    arguments = ["doctor", "--data-dir", f"{check.options.dir}/{name}", "--archive", archive]
-    done = subprocess.run(
-        [check.options.program, *arguments],
-        capture_output=True,
-        text=True,
-        timeout=TIMEOUT_S,
-        check=False,
-    )
+def is_copy_for_doctor(site, name, archive):
+    arguments = ["doctor", "--data-dir", f"{site.directory}/{name}", "--archive", archive]
+    command = [site.program, *arguments]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
     assert "archive check" in done.stdout, (done.stdout, done.stderr)
     return "archive owner" in done.stdout
 
 
-def guide(check):
+def guide(site):
     """Runs the manual's commands as they are printed, beside a server."""
-    archive = f"{check.options.archive}/guide"
-    server = check.server("production", archive=archive)
+    archive = f"{site.bucket}/guide"
+    server = site.server("production", archive=archive)
     client = server.launch().connect()
     client("MSET", "a", 1, "b", 2, "c", 3)
     wait_for_archive(client)
     script = "".join(part.split("```")[0] for part in GUIDE.read_text().split("```sh\n")[1:])
-    variables = {"ARCHIVE": archive, "TMPDIR": str(check.options.dir), "PORT": str(free_port())}
-    done = subprocess.run(
-        ["sh", "-ec", script],
-        cwd=pathlib.Path(check.options.program).parents[1],
-        env={**os.environ, **variables, "RELEASE_TMP": f"{check.options.dir}/trial.tmp"},
-        capture_output=True,
-        text=True,
-        timeout=TIMEOUT_S,
-        check=False,
-    )
-    assert done.returncode == 0 and "the owner's" in done.stdout, (done.stdout, done.stderr)
-    assert "3" in done.stdout.splitlines(), done.stdout
+    variables = {"ARCHIVE": archive, "TMPDIR": str(site.directory), "PORT": str(free_port())}
+    env = {**os.environ, **variables, "RELEASE_TMP": f"{site.directory}/trial.tmp"}
+    output = run("sh", "-ec", script, cwd=pathlib.Path(site.program).parents[1], env=env)
+    assert "the owner's" in output and "3" in output.splitlines(), output
     assert client.info()["archive_role"] == "owner"
     server.stop()
-    print("the manual's trial restore works", flush=True)
 
 
-def upgrade(check, previous):
+def upgrade(site, previous):
     """The previous release has no S3 client in this build, so the bucket is a directory."""
-    archive = f"{check.options.dir}/old-bucket"
+    archive = f"{site.directory}/old-bucket"
     settings = {"archive": archive, "cloud_tier_local_limit": "16mb", "cloud_tier_delete_delay": 1}
-    old = Server(previous, f"{check.options.dir}/upgraded", max_memory="32mb", **settings)
+    old = Server(previous, f"{site.directory}/upgraded", max_memory="32mb", **settings)
     client = old.launch().connect()
     for number in range(KEYS):
         client("SET", f"key{number}", value(number))
@@ -73,7 +59,7 @@ def upgrade(check, previous):
     wait_for_archive(client)
     timeline = client.info()["archive_timeline"]
 
-    trial = check.server(check.restored(archive), **settings)
+    trial = site.server(site.restored(archive), **settings)
     client = trial.launch().connect()
     expect_values(client)
     client("FLUSHALL")
@@ -82,7 +68,7 @@ def upgrade(check, previous):
     trial.stop()
     old.stop()
 
-    server = check.server("upgraded", **settings)
+    server = site.server("upgraded", **settings)
     client = server.launch().connect()
     client("SET", "upgraded", 1)
     wait_for_archive(client)
@@ -93,29 +79,29 @@ def upgrade(check, previous):
     server.stop()
     print("the previous release's archive and tier are restored and continued", flush=True)
 
-    shutil.copytree(server.directory, f"{check.options.dir}/staging")
-    staging = check.server("staging", **settings)
+    shutil.copytree(server.directory, f"{site.directory}/staging")
+    staging = site.server("staging", **settings)
     client = staging.launch().connect()
     client("FLUSHALL")
     wait_for_archive(client)
     wait_until("its tier is empty", lambda: client.info()["cloud_tier_remote_segments"] == "0")
     assert client.info()["cloud_tier_unowned_prefixes"] == "1"
     staging.stop()
-    assert is_copy_for_doctor(check, "staging", archive)
-    assert not is_copy_for_doctor(check, "upgraded", archive)
+    assert is_copy_for_doctor(site, "staging", archive)
+    assert not is_copy_for_doctor(site, "upgraded", archive)
 
     client = server.launch().connect()
     expect_values(client)
     client("SET", "continued", 1)
     wait_for_archive(client)
     server.stop()
-    restored = check.server(check.restored(archive))
+    restored = site.server(site.restored(archive))
     assert restored.launch().connect()("DBSIZE") == KEYS + 2
     restored.stop()
     print("a flushed copy has changed nothing", flush=True)
 
     # The timeline has a snapshot of format 5, and later frames of format 6.
-    command = [previous, "restore", archive, f"{check.options.dir}/refused"]
+    command = [previous, "restore", archive, f"{site.directory}/refused"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
     output = done.stdout + done.stderr
     assert done.returncode != 0 and re.search("newer version|format version 6", output), output

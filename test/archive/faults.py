@@ -6,7 +6,8 @@ import shutil
 import signal
 import subprocess
 
-from servers import leader_of, node_with, wait_for_archive
+import pytest
+from archive.servers import leader_of, node_with, wait_for_archive
 from support import Refused, wait_until
 
 GARBAGE = ("SET", "garbage", "x" * 1_000_000)
@@ -46,12 +47,8 @@ class Consumer:
         self.expect_all(client)
 
     def expect_refusal(self, client):
-        try:
+        with pytest.raises(Refused, match="another history"):
             client("FERRICSTORE.CHANGES", self.cursor)
-        except Refused as error:
-            assert "another history" in str(error), error
-        else:
-            raise AssertionError("a cursor has continued in another timeline")
 
 
 def control(node, *words):
@@ -60,13 +57,13 @@ def control(node, *words):
     return done.returncode == 0
 
 
-def expect_restorable(check, archive, client, timelines):
+def expect_restorable(site, archive, client, timelines):
     """The latest state is the store's, and no timeline has a gap."""
     digest = client("DEBUG", "DIGEST")
     wait_for_archive(client)
-    listing = check.restore("--list", archive).stdout
+    listing = site.restore("--list", archive).stdout
     assert listing.count("timeline ") == listing.count("restorable") == timelines, listing
-    server = check.server(check.restored(archive))
+    server = site.server(site.restored(archive))
     assert server.launch().connect()("DEBUG", "DIGEST") == digest
     server.stop(signal.SIGKILL)
     shutil.rmtree(server.directory)
@@ -81,19 +78,15 @@ def snapshots_of(node):
 
 
 def fill_backlog(client):
-    try:
+    with pytest.raises(Refused, match="backlog is full"):
         for _ in range(50):
             client(*GARBAGE)
-    except Refused as error:
-        assert "backlog is full" in str(error), error
-    else:
-        raise AssertionError("writes have gone on beyond the backlog")
 
 
-def refusal_of_writes(check):
-    archive, service = f"{check.options.archive}/refusing", int(os.environ["BUCKET_PID"])
+def refusal_of_writes(site):
+    archive, service = f"{site.bucket}/refusing", int(os.environ["BUCKET_PID"])
     settings = {"archive_refuse_writes": "true", "archive_max_backlog": "4mb"}
-    nodes = check.nodes("xyz", archive=archive, **settings)
+    nodes = site.nodes("xyz", archive=archive, **settings)
     for node in nodes:
         node.launch()
     for node in nodes:
@@ -111,15 +104,14 @@ def refusal_of_writes(check):
     finally:
         os.kill(service, signal.SIGCONT)
     wait_until("writes resume", lambda: client(*GARBAGE))
-    expect_restorable(check, archive, client, 1)
+    expect_restorable(site, archive, client, 1)
     for node in nodes:
-        node.stop(signal.SIGKILL)
-    print("an outage with a failover has refused writes, and left no gap", flush=True)
+        node.kill()
 
 
-def feed_and_recovery(check):
-    archive = f"{check.options.archive}/faults"
-    nodes = check.nodes("abc", archive=archive, feed_retention=0, archive_snapshot_interval=5)
+def feed_and_recovery(site):
+    archive = f"{site.bucket}/faults"
+    nodes = site.nodes("abc", archive=archive, feed_retention=0, archive_snapshot_interval=5)
     for node in nodes:
         node.launch()
     client = leader_of(nodes)
@@ -152,7 +144,7 @@ def feed_and_recovery(check):
     wait_until("the archiver has received a snapshot", lambda: snapshots_of(archiver) > before)
     consumer.write(client)
     wait_for_archive(archiver.connect())
-    expect_restorable(check, archive, leader_of(nodes), 1)
+    expect_restorable(site, archive, leader_of(nodes), 1)
     print("the archiver has received a snapshot, and left no gap", flush=True)
 
     victim = node_with(nodes, "archive_state", "archiving")
@@ -166,7 +158,7 @@ def feed_and_recovery(check):
     client = leader_of([victim])
     consumer.write(client)
     consumer.expect_all(client)
-    expect_restorable(check, archive, client, 1)
+    expect_restorable(site, archive, client, 1)
     print("the archiver was replaced by an empty node, which serves the feed", flush=True)
 
     for node in others:
@@ -185,7 +177,5 @@ def feed_and_recovery(check):
     consumer.write(client)
     consumer.expect_all(client)
     wait_for_archive(others[0].connect())
-    expect_restorable(check, archive, client, 2)
-    for node in [victim, others[0]]:
-        node.stop(signal.SIGKILL)
+    expect_restorable(site, archive, client, 2)
     print("a cluster that was recovered by force archives a new timeline", flush=True)

@@ -1,19 +1,17 @@
-"""The background work of `scripts/check memory-limit --mix`: PORT READY_FILE.
+"""The background work of `scripts/check memory-limit --mix`.
 
-Fills the server with function libraries and scripts, follows it with eight replicas, and creates the
-file. Until its input ends, which is the output of the mix, it calls the functions and scripts and
-asks for snapshots. Then it checks that none of the background work has starved.
+It fills the server with function libraries and scripts, and follows it with eight replicas. While
+the mix runs, it calls the functions and scripts and asks for snapshots. Then it checks that none of
+the background work has starved.
 """
 
 import itertools
-import os
-import select
 import sys
 import threading
+import time
 from collections.abc import Callable
-from pathlib import Path
 
-from support import Client, Refused, encode, free_port, wait_until
+from support import Client, Process, Refused, encode, free_port, wait_until
 
 REPLICAS = 8
 TEXT = "0.25;" * 50_000
@@ -66,7 +64,7 @@ def fill(load: Callable[[int], str], refusal: str) -> list[str]:
             if not str(error).startswith(refusal):
                 raise
             return replies
-    sys.exit(f"{MAX_TEXTS} texts were accepted without '{refusal}'")
+    raise AssertionError(f"{MAX_TEXTS} texts were accepted without '{refusal}'")
 
 
 def library(number: int) -> str:
@@ -84,11 +82,10 @@ def online(client: Client) -> int:
 
 def call(client: Client, *words: object) -> None:
     [reply] = client.exchange([words])
-    if reply != len(TEXT) + 1 and not str(reply).startswith("OOM other requests"):
-        sys.exit(f"{words[0]}: {reply!r}")
+    assert reply == len(TEXT) + 1 or str(reply).startswith("OOM other requests"), (words[0], reply)
 
 
-def main(port: int, ready: Path) -> None:
+def accompany(port: int, mix: Process) -> None:
     client = Client(port, timeout_s=TIMEOUT_S)
     libraries = fill(lambda it: client("FUNCTION", "LOAD", library(it)), "OOM function libraries")
     digests = fill(lambda it: client("SCRIPT", "LOAD", script(it)), "OOM the script cache is full")
@@ -97,29 +94,25 @@ def main(port: int, ready: Path) -> None:
         replicas.append(Replica(port))
         wait_until("the replica is online", lambda: online(client) == len(replicas))
     print(f"{len(libraries)} libraries, {len(digests)} scripts, {REPLICAS} replicas", flush=True)
-    ready.touch()
 
+    mix.launch()
     for number in itertools.count(1):
-        if select.select([sys.stdin], [], [], CALL_INTERVAL_S)[0]:
-            if not (output := os.read(sys.stdin.fileno(), 1 << 16)):
-                break
-            print(output.decode(), end="", flush=True)
+        time.sleep(CALL_INTERVAL_S)
+        if mix.process.poll() is not None:
+            break
         call(client, "FCALL", f"f{number % len(libraries)}", 0)
         call(client, "EVALSHA", digests[number % len(digests)], 0)
         if number % CALLS_PER_SNAPSHOT == 0:
             client.exchange([["BGSAVE"]])
+    print(mix.output())
+    assert mix.process.returncode == 0, "the mix has failed"
     check(client)
 
 
 def check(client: Client) -> None:
     info = client.info("everything")
     expected = {"archive_damaged_objects": "0", "archive_gaps": "0", "archive_restorable": "1"}
-    if (found := {name: info[name] for name in expected}) != expected:
-        sys.exit(f"the archive has not kept up: {found}")
-    if int(info["cloud_tier_remote_segments"]) == 0:
-        sys.exit("no segment has moved to the cloud tier")
-    if online(client) != REPLICAS:
-        sys.exit(f"a replica was lost:\n{client('INFO', 'replication')}")
-
-
-main(int(sys.argv[1]), Path(sys.argv[2]))
+    found = {name: info[name] for name in expected}
+    assert found == expected, f"the archive has not kept up: {found}"
+    assert int(info["cloud_tier_remote_segments"]) > 0, "no segment has moved to the cloud tier"
+    assert online(client) == REPLICAS, f"a replica was lost:\n{client('INFO', 'replication')}"

@@ -1,24 +1,22 @@
-"""The client of `scripts/check memory-limit --collections`: PORT DATA_MIB SECONDS CONTROL_GROUP.
+"""The client of `scripts/check memory-limit --collections`.
 
 It writes small, medium and paged collections, and then uses them from 32 pipelining clients.
 """
 
 import random
-import sys
 import time
 import zlib
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from support import Client, seed
+from support import Client, noise, seed
 
 CLIENTS = 32
 PIPELINE = 32
 LOAD_BYTES = 256 << 10
 # A field or list element begins with this many bytes that each update changes.
 VERSION_BYTES = 8
-NOISE = random.Random(seed()).randbytes(4 << 20)
 ADDITIONS = {"hash": "HSET", "zset": "ZADD", "set": "SADD", "list": "RPUSH"}
 
 Command = tuple[object, ...]
@@ -66,8 +64,8 @@ def key_of(group: Group, number: int) -> bytes:
 def content(group: Group, key: bytes, element: int) -> bytes:
     """Incompressible, and different for each element."""
     tag = b"%08d" % element
-    start = zlib.crc32(key + tag) % (len(NOISE) - group.element_bytes)
-    return tag + NOISE[start : start + group.element_bytes - len(tag) - VERSION_BYTES]
+    start = zlib.crc32(key + tag) % (len(noise()) - group.element_bytes)
+    return tag + noise()[start : start + group.element_bytes - len(tag) - VERSION_BYTES]
 
 
 def addition(group: Group, key: bytes, elements: range) -> Command:
@@ -132,42 +130,28 @@ def use(port: int, data_bytes: int, end: float, number: int) -> int:
     while time.monotonic() < end:
         steps = [random_step(rng.choice(GROUPS), data_bytes, rng) for _ in range(PIPELINE)]
         for (command, test), reply in zip(steps, client.pipeline([it for it, _ in steps])):
-            if not test(reply):
-                raise SystemExit(f"wrong reply to {command[:2]}: {reply!r:.100}")
+            assert test(reply), f"wrong reply to {command[:2]}: {reply!r:.100}"
         count += PIPELINE
     return count
 
 
-def unreclaimable(control_group: str) -> int:
-    """Bytes that the kernel cannot take back, by the names of either version of the interface."""
-    with open(f"{control_group}/memory.stat", encoding="utf-8") as lines:
-        stat = dict(line.split() for line in lines)
-    return sum(int(stat.get(name, 0)) for name in ("rss", "anon", "shmem"))
-
-
-def main() -> None:
-    port, data_mib, seconds = map(int, sys.argv[1:4])
-    control_group, data_bytes = sys.argv[4], data_mib << 20
+def write_and_use(
+    port: int, data_bytes: int, seconds: int, unreclaimable: Callable[[], int]
+) -> None:
     client, peak, began = Client(port), 0, time.monotonic()
     for group in GROUPS:
         for pipeline in additions(group, data_bytes):
             client.pipeline(pipeline)
-            peak = max(peak, unreclaimable(control_group))
+            peak = max(peak, unreclaimable())
     print(f"write: {time.monotonic() - began:.0f} s, at most {peak >> 20} MiB", flush=True)
     end, peak = time.monotonic() + seconds, 0
     with ThreadPoolExecutor(CLIENTS) as pool:
         clients = [pool.submit(use, port, data_bytes, end, number) for number in range(CLIENTS)]
         while not all(it.done() for it in clients):
-            peak = max(peak, unreclaimable(control_group))
+            peak = max(peak, unreclaimable())
             time.sleep(0.05)
     commands = sum(it.result() for it in clients)
     print(f"use: {commands} commands, at most {peak >> 20} MiB that the kernel cannot reclaim")
     info = client.info("everything")
-    if info["stalled_commands"] != "0":
-        raise SystemExit(f"{info['stalled_commands']} commands kept losing their data")
-    if info["page_bytes"] == "0":
-        raise SystemExit("no collection has pages")
-
-
-if __name__ == "__main__":
-    main()
+    assert info["stalled_commands"] == "0", f"{info['stalled_commands']} commands kept losing data"
+    assert info["page_bytes"] != "0", "no collection has pages"

@@ -1,4 +1,4 @@
-"""A long round trip to this machine itself. Needs root, and a network namespace of its own.
+"""A long round trip to this machine itself. Needs root.
 
 A proxy would acknowledge data early, and so hide the TCP window. Here a tun device holds each
 packet for FAR, and returns it with its addresses exchanged, which leaves its checksums valid. So a
@@ -16,6 +16,7 @@ import time
 from collections import deque
 
 from support import HOST
+from support.machine import isolate
 
 NEAR = "192.0.2.1"
 FAR = "192.0.2.2"
@@ -32,14 +33,11 @@ IFF_NO_PI = 0x1000
 
 
 def open_link() -> None:
-    """The link lasts as long as this process."""
-    addresses = subprocess.check_output(["ip", "-o", "address", "show", "up"])
-    if addresses:
-        raise SystemExit("the delayed link needs a new network namespace")
+    """In a new network namespace. The link lasts as long as this process."""
+    isolate()
     device = os.open("/dev/net/tun", os.O_RDWR)
     fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH", b"distance", IFF_TUN | IFF_NO_PI))
     for command in (
-        "link set lo up",
         f"address add {NEAR} peer {FAR} dev distance",
         f"link set distance up mtu {MTU_BYTES} txqueuelen {MAX_HELD_PACKETS}",
     ):

@@ -1,22 +1,18 @@
 """The servers of `scripts/check migration` and its neighbors."""
 
-import os
 import subprocess
 
 import support
-from support import HOST, Process, Server, form_cluster, wait_until
+from support import Redis, Server, form_cluster, wait_until
 
 # The default check copies gigabytes.
 support.TIMEOUT_S = 600
 
 
-class Source(Process):
+class Source(Redis):
     def __init__(self, directory, program, options=(), password=None):
-        super().__init__(f"{directory}/source")
-        os.makedirs(self.directory)
+        super().__init__(program, f"{directory}/source", "--repl-diskless-sync-delay", 0)
         self.password = password
-        self.command = [program, "--port", self.port, "--bind", HOST, "--dir", self.directory]
-        self.command += ["--save", "", "--repl-diskless-sync-delay", 0]
         self.command += ["--repl-backlog-size", "256mb"]
         self.command += [*options, *(["--requirepass", password] if password else [])]
 

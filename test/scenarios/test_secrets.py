@@ -117,11 +117,11 @@ def test_an_applications_dump_has_no_secret_option(server):
     assert not dump_has(SECRET)
 
 
-def test_a_call_over_distribution_has_no_cookie_among_its_arguments(server, processes, tmp_path):
+def test_a_call_over_distribution_has_no_cookie_among_its_arguments(server, tmp_path):
     caller = server(node_name=f"far@{FAR_HOST}", cookie=SECRET, distribution="on")
     mapper = Process(tmp_path / "epmd")
     mapper.command = ["epmd", "-address", FAR_HOST, "-port", mapper.port]
-    processes.append(mapper.launch())
+    mapper.launch()
     wait_until("the port mapper listens", mapper.client)
     caller.env |= {"ERL_EPMD_PORT": str(mapper.port), "TMPDIR": str(tmp_path)}
     # It has no control socket, like a server on another machine.
@@ -130,7 +130,7 @@ def test_a_call_over_distribution_has_no_cookie_among_its_arguments(server, proc
     loopback = "-start_epmd false -kernel inet_dist_use_interface {127,0,0,2}"
     code = f'Node.start(:"far@{FAR_HOST}"); Node.set_cookie(:"{SECRET}"); IO.puts("listens")'
     far.command = ["elixir", "--erl", loopback, "--cookie", "none", "--no-halt", "-e", code]
-    processes.append(far.launch())
+    far.launch()
     wait_until("the node listens", lambda: "listens" in log_of(far))
 
     ask = ":erpc.call(hd(Node.list(:hidden)), :init, :get_arguments, [])"

@@ -60,12 +60,11 @@ class Program(Process):
 class Site:
     """A cluster, and a folder in which the guide's commands run against the follower `entry`."""
 
-    def __init__(self, nodes, home, processes):
+    def __init__(self, nodes, home):
         self.leader = node_with(nodes, "ferricstore_cluster_role", "leader")
         self.followers = [it for it in nodes if it is not self.leader]
         self.entry = self.followers[0]
         self.home = home
-        self.processes = processes
         self.env = {"PATH": os.environ["SYSTEMS_PATH"], "HOME": str(home), "LC_ALL": "C.UTF-8"}
 
     def examples(self, heading):
@@ -76,8 +75,7 @@ class Site:
         program = Program(self.home / name)
         program.command = ["setsid", "env", "--chdir", self.home, "bash", "-c", command]
         program.env = self.env
-        self.processes.append(program.launch())
-        return program
+        return program.launch()
 
     def run(self, example):
         command = ["bash", "-c", example.text]
@@ -102,13 +100,13 @@ def election_ms():
 
 
 @pytest.fixture
-def site(cluster, election_ms, tmp_path, processes):
+def site(cluster, election_ms, tmp_path):
     routes = subprocess.check_output(["ip", "-json", "route", "show", "table", "all"])
     assert {it["dev"] for it in json.loads(routes)} == {"lo"}, "use scripts/check systems"
     nodes = [node.launch() for node in cluster(election_ms=election_ms)]
     for node in nodes:
         node.connect()
-    return Site(nodes, tmp_path, processes)
+    return Site(nodes, tmp_path)
 
 
 def request(port, method, path, body=None):

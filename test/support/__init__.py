@@ -5,13 +5,19 @@ scripts/lib/python.sh makes it importable. As a program, it prints `free_port(OF
 
 import atexit
 import functools
+import hashlib
 import os
 import random
+import re
 import signal
 import socket
 import subprocess
 import sys
 import time
+from contextlib import closing
+from http.client import HTTPConnection
+from pathlib import Path
+from typing import ClassVar
 
 HOST = "127.0.0.1"
 # The bound of every wait. It only detects a hang.
@@ -99,6 +105,28 @@ def seed():
     return number
 
 
+@functools.cache
+def noise():
+    return random.Random(seed()).randbytes(4 << 20)
+
+
+def incompressible(number, size):
+    """A value that is different for each number."""
+    tag = hashlib.md5(b"%d" % number).digest()
+    start = int.from_bytes(tag[:4], "little") % (len(noise()) - size)
+    return tag + noise()[start : start + size - len(tag)]
+
+
+def run(*words, status=0, timeout_s=TIMEOUT_S, **options):
+    """Returns all output of a program, which must exit with `status` unless that is None."""
+    command = list(map(str, words))
+    options |= {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+    done = subprocess.run(command, timeout=timeout_s, check=False, **options)
+    output = done.stdout.decode(errors="replace")
+    assert status in (None, done.returncode), f"{command} exited with {done.returncode}:\n{output}"
+    return output
+
+
 def free_port(*offsets):
     """Reserves a port, and those at these offsets from it, against concurrent checks.
 
@@ -131,6 +159,8 @@ class Process:
 
     host = HOST
     env = password = process = None
+    # For test/conftest.py, which kills them after each test.
+    launched: ClassVar[list["Process"]] = []
 
     def __init__(self, directory, port=None):
         self.directory, self.log, self.port = directory, f"{directory}.log", port or free_port()
@@ -141,7 +171,11 @@ class Process:
             self.process = subprocess.Popen(
                 command, env=self.env, stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
+        Process.launched.append(self)
         return self
+
+    def output(self):
+        return Path(self.log).read_text(errors="replace")
 
     def client(self):
         return Client(self.port, self.password, host=self.host)
@@ -167,6 +201,16 @@ class Process:
         self.stop(signal.SIGKILL)
 
 
+class Redis(Process):
+    """Redis or Valkey, without persistence."""
+
+    def __init__(self, program, directory, *options):
+        super().__init__(directory)
+        os.makedirs(directory, exist_ok=True)
+        self.command = [program, "--bind", HOST, "--port", self.port, "--dir", directory]
+        self.command += ["--save", "", *options]
+
+
 class Server(Process):
     """FerricStore. A setting is the name of a variable without its prefix, in lower case."""
 
@@ -180,6 +224,63 @@ class Server(Process):
     def configure(self, **settings):
         """For the next launch. An empty value is the default."""
         self.env |= {f"FERRICSTORE_{name.upper()}": str(it) for name, it in settings.items()}
+
+    def setting(self, name):
+        return self.env[f"FERRICSTORE_{name.upper()}"]
+
+    def tool(self, *words, **options):
+        """Runs bin/ferricstore with this server's settings."""
+        return run(self.program, *words, env=self.env, **options)
+
+    def http_get(self, path):
+        """What its health port answers with status 200, or None."""
+        assert self.process.poll() is None, f"the server has exited; see {self.log}"
+        with closing(HTTPConnection(self.host, int(self.setting("health_port")), TIMEOUT_S)) as web:
+            web.request("GET", path)
+            reply = web.getresponse()
+            return reply.read().decode() if reply.status == 200 else None
+
+    def is_ready(self):
+        return self.http_get("/health/ready") is not None
+
+    def is_leader(self):
+        return self.http_get("/health/leader") is not None
+
+    def metric(self, name):
+        """0 while the server does not report it."""
+        found = re.search(rf"\nferricstore_{name} (\d+)", self.http_get("/metrics") or "")
+        return int(found[1]) if found else 0
+
+
+def start_port_mapper(directory):
+    """A server with distribution would otherwise start an epmd, which outlives it."""
+    epmd = Process(directory / "epmd")
+    epmd.command = ["epmd", "-address", HOST, "-port", epmd.port]
+    os.environ["ERL_EPMD_PORT"] = str(epmd.port)
+    wait_until("epmd listens", epmd.launch().client).socket.close()
+
+
+def launch_all(servers):
+    """Returns the servers once all of them serve data."""
+    for server in servers:
+        server.launch()
+    for server in servers:
+        server.connect()
+    return servers
+
+
+def await_ready(nodes):
+    for node in nodes:
+        wait_until(f"{node.directory} is ready", node.is_ready, interval=0.1)
+
+
+def await_leader(nodes):
+    """Asks the health ports of the nodes that run."""
+
+    def find():
+        return next((it for it in nodes if it.process.poll() is None and it.is_leader()), None)
+
+    return wait_until("a node leads", find, interval=0.1)
 
 
 def form_cluster(servers):

@@ -1,7 +1,7 @@
 """Scenes with a standby and a Redis replica."""
 
 from servers import PASSWORD, Node, Upgrade
-from support import HOST, Process, wait_until
+from support import HOST, Process, Redis, wait_until
 from workload import Sample
 
 
@@ -16,13 +16,8 @@ def follow(standby: Node, source: Node) -> None:
 
 
 def start_replica(upgrade: Upgrade, source: Node) -> Process:
-    replica = Process(upgrade.directory / "redis")
-    replica.directory.mkdir()
-    replica.command = ["redis-server", "--bind", HOST, "--port", replica.port]
-    replica.command += ["--dir", replica.directory, "--masterauth", PASSWORD]
-    replica.command += ["--replicaof", HOST, source.port]
-    upgrade.cleanup.callback(replica.kill)
-    return replica.launch()
+    options = ["--masterauth", PASSWORD, "--replicaof", HOST, source.port]
+    return Redis("redis-server", upgrade.directory / "redis", *options).launch()
 
 
 def pass_write(source: Node, follower: Process) -> None:

@@ -2,10 +2,10 @@
 
 import functools
 import re
-import subprocess
-import sys
 from dataclasses import dataclass
 from pathlib import Path
+
+from support.machine import prepare
 
 ROOT = Path(__file__).parents[2]
 MANUAL = ROOT / "docs/operations/upgrading.md"
@@ -28,7 +28,8 @@ class Release:
 
 # The names that scripts/lib/releases has for them.
 BUILD_NAMES = {
-    "3b7a3d59": "previous",
+    "1ac1eb6a": "previous",
+    "3b7a3d59": "first-standbys",
     "3327e68a": "no-standbys",
     "34875108": "split-only",
     "8adf7f8a": "unsharded",
@@ -54,9 +55,6 @@ def current(program: str) -> Release:
 
 
 def earlier(commit: str) -> Release:
-    """Builds the release if necessary. Exits with 77 in a clone without its history."""
-    command = [ROOT / "scripts/lib/releases", BUILD_NAMES[commit]]
-    built = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
-    if built.returncode != 0:
-        sys.exit(built.returncode)
-    return Release(commit, f"{built.stdout.strip()}/bin/ferricstore", *promised_versions()[commit])
+    """Builds the release if necessary, which needs its history."""
+    directory = prepare(f"scripts/lib/releases {BUILD_NAMES[commit]}")
+    return Release(commit, f"{directory}/bin/ferricstore", *promised_versions()[commit])

@@ -4,22 +4,18 @@ import os
 import re
 import shutil
 import struct
-import subprocess
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
-from urllib.error import HTTPError
-from urllib.request import ProxyHandler, build_opener
 
 from releases import Release
 from support import (
-    HOST,
     TIMEOUT_S,
-    Process,
     Server,
+    await_leader,
     form_cluster,
     free_port,
+    run,
     wait_until,
 )
 
@@ -27,7 +23,6 @@ PASSWORD = "made-up-for-upgrades"
 # With a page size, every longer collection gets pages, in the releases that have them.
 DEFAULT_SETTINGS = {"password": PASSWORD, "shard_count": 2, "max_memory": "64mb", "page_size": 4096}
 POLL_INTERVAL_S = 0.1
-HTTP = build_opener(ProxyHandler({}))
 
 
 class Node(Server):
@@ -37,9 +32,8 @@ class Node(Server):
 
     def __init__(self, release: Release, directory: Path, **settings: object) -> None:
         self.release = release
-        self.health_port = free_port()
         self.log_start = 0
-        settings = {**DEFAULT_SETTINGS, "health_port": self.health_port, **settings}
+        settings = {**DEFAULT_SETTINGS, "health_port": free_port(), **settings}
         super().__init__(release.program, directory, **settings)
         # An old release that refuses to start would leave a dump in the checkout.
         self.env["ERL_CRASH_DUMP_SECONDS"] = "0"
@@ -64,27 +58,7 @@ class Node(Server):
 
     def run(self, *arguments: object, release: Release | None = None, status: int = 0) -> str:
         """Runs bin/ferricstore with this server's settings, and returns all its output."""
-        command = [(release or self.release).program, *map(str, arguments)]
-        return run(command, self.env, status)
-
-    def http_get(self, path: str) -> str | None:
-        assert self.process.poll() is None, f"the server has exited; see {self.log}"
-        try:
-            with HTTP.open(f"http://{HOST}:{self.health_port}{path}", timeout=TIMEOUT_S) as reply:
-                return reply.read().decode()
-        except HTTPError:
-            return None
-
-    def is_ready(self) -> bool:
-        return self.http_get("/health/ready") is not None
-
-    def is_leader(self) -> bool:
-        return self.http_get("/health/leader") is not None
-
-    def metric(self, name: str) -> int:
-        """0 while the server does not report it."""
-        found = re.search(rf"\nferricstore_{name} (\d+)", self.http_get("/metrics") or "")
-        return int(found[1]) if found else 0
+        return run((release or self.release).program, *arguments, env=self.env, status=status)
 
     def await_ready(self) -> None:
         wait_until(f"{self.directory} is ready", self.is_ready, POLL_INTERVAL_S)
@@ -118,11 +92,7 @@ class Cluster:
             node.await_ready()
 
     def leader(self) -> Node:
-        def find() -> Node | None:
-            running = (node for node in self.nodes if node.process.poll() is None)
-            return next((node for node in running if node.is_leader()), None)
-
-        return wait_until("a node leads", find, POLL_INTERVAL_S)
+        return await_leader(self.nodes)
 
     def followers_first(self) -> list[Node]:
         leader = self.leader()
@@ -152,7 +122,7 @@ class Cluster:
 
 @dataclass
 class Upgrade:
-    """What a scene has: two releases, a directory, and servers that end with the scene."""
+    """What a scene has: two releases, a directory, and loads that end with the scene."""
 
     old: Release
     new: Release
@@ -168,43 +138,12 @@ class Upgrade:
         return self.old.cluster_version < self.new.cluster_version
 
     def server(self, name: str, **settings: object) -> Node:
-        node = Node(self.old, self.directory / name, **settings)
-        self.cleanup.callback(node.kill)
-        return node
+        return Node(self.old, self.directory / name, **settings)
 
     def cluster(self, name: str = "node", **settings: object) -> Cluster:
         return Cluster([self.server(f"{name}{number}", **settings) for number in (1, 2, 3)])
 
 
-def run(command: list[str], env: dict[str, str], status: int = 0) -> str:
-    done = subprocess.run(
-        command,
-        env=env,
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-        timeout=TIMEOUT_S,
-        check=False,
-    )
-    assert done.returncode == status, (command, done.returncode, done.stdout)
-    return done.stdout
-
-
 def disk_format(store: Path) -> int:
     """The field `ver` of native/engine/FORMAT.md."""
     return struct.unpack_from("<I", (store / "STORE").read_bytes(), 12)[0]
-
-
-@contextmanager
-def port_mapper(directory: Path) -> Iterator[None]:
-    """The oldest releases always start an epmd, which would outlive the check, unless one runs."""
-    epmd = Process(directory / "epmd")
-    epmd.command = ["epmd", "-address", HOST, "-port", epmd.port]
-    os.environ["ERL_EPMD_PORT"] = str(epmd.port)
-    epmd.launch()
-    try:
-        wait_until("epmd listens", epmd.client).socket.close()
-        yield
-    finally:
-        epmd.kill()

@@ -5,8 +5,8 @@ import signal
 from pathlib import Path
 
 from releases import Release
-from servers import Node, Upgrade, disk_format, run
-from support import Refused
+from servers import Node, Upgrade, disk_format
+from support import Refused, run
 from workload import Load, Sample, expect, verify_bulk, write_bulk
 
 LIBRARY = "#!lua name=kept\nredis.register_function('answer', function() return 42 end)"
@@ -91,7 +91,7 @@ def embedded(upgrade: Upgrade) -> None:
     for number, release in enumerate(order):
         variables = {"STORE": str(directory), "ROUND": str(number)}
         variables["RELEASE_TMP"] = str(upgrade.directory / "tmp")
-        run([release.program, "eval", script], {**os.environ, **variables})
+        run(release.program, "eval", script, env={**os.environ, **variables})
         assert disk_format(directory) == release.disk_format
 
 

@@ -1,6 +1,6 @@
 """Has a release write the small stores that test/ferricstore/released_stores_test.exs opens.
 
-PYTHONPATH=test python3 test/upgrade/stores.py COMMIT
+PYTHONPATH=test:target/pytest python3 test/upgrade/stores.py COMMIT
 """
 
 import sys
@@ -11,9 +11,9 @@ from pathlib import Path
 import buckets
 import followers
 import releases
-from servers import POLL_INTERVAL_S, Node, Upgrade, port_mapper
+from servers import POLL_INTERVAL_S, Node, Upgrade
 from single import save_catalog
-from support import HOST, Client, free_port, wait_until
+from support import HOST, Client, Process, free_port, start_port_mapper, wait_until
 from workload import FAR_FUTURE_MS, Command
 
 NUMBERS = range(200)
@@ -188,9 +188,10 @@ def main(commit: str) -> None:
     writers = {5: [followed], 4: [server, move]}
     for write in writers.get(release.cluster_version, [plain_server]):
         with tempfile.TemporaryDirectory() as directory:
-            upgrade = Upgrade(release, release, Path(directory))
-            with port_mapper(upgrade.directory), upgrade.cleanup:
-                write(upgrade)
+            start_port_mapper(Path(directory))
+            write(Upgrade(release, release, Path(directory)))
+            for process in Process.launched:
+                process.kill()
 
 
 main(*sys.argv[1:])

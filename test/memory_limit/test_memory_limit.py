@@ -1,0 +1,157 @@
+"""Serves far more data than a memory limit allows, with default settings. The server runs in a
+control group that this check creates, and must not be killed: not while the data are written,
+overwritten and read, nor when it recovers from a crash. Needs root and the memory controller:
+ends with status 77, having tested nothing, without them.
+
+  scripts/check memory-limit                           2560 MiB of 1 KiB values under 256 MiB
+  scripts/check memory-limit --data 400 --limit 256    both in MiB
+  scripts/check memory-limit --durability async
+  scripts/check memory-limit --neighbor 250            another process takes 250 MiB of the limit
+  scripts/check memory-limit --collections 300         small, medium and paged collections
+                                                       instead, used by 32 clients for 300 s
+  scripts/check memory-limit --mix 600                 every command family instead, plainly,
+                                                       pipelined, in transactions, in scripts and
+                                                       over HTTP, on ten budgets of data for 600 s,
+                                                       with an archive, a cloud tier, eight
+                                                       replicas, and libraries and scripts
+  scripts/check memory-limit --limit 512 --threads 64  with the threads of a host of 64 cores, and
+                                                       clients forced across them
+"""
+
+import random
+import re
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+import background
+import large_collections
+import pytest
+from control_group import memory_limit
+from support import Client, Process, free_port, incompressible, seed, wait_until
+from support.machine import harness_program, positive
+
+DEFAULT_DATA_MIB = 2560
+VALUE_BYTES = 1024
+PIPELINE = 1024
+# Every key of the first tenth is written twice, so that compaction runs too.
+OVERWRITTEN_PART = 10
+MAX_READS = 100_000
+# It grows by at most 50 MiB a second.
+NEIGHBOR = """
+import signal, sys, time
+kept = []
+for _ in range(int(sys.argv[1])):
+    kept.append(b'x' * (1 << 20))
+    time.sleep(0.02)
+signal.pause()"""
+
+
+def pytest_addoption(parser):
+    for name in ("--data", "--neighbor", "--threads", "--collections", "--mix"):
+        parser.addoption(name, type=positive)
+    parser.addoption("--limit", type=positive, default=256)
+    parser.addoption("--durability", choices=("quorum", "async"), default="quorum")
+
+
+@pytest.fixture
+def group(options):
+    with memory_limit(options.limit) as group:
+        yield group
+
+
+@pytest.fixture
+def node(server, group, options):
+    """A server in the group. The test starts it."""
+    node = server(max_memory="", distribution="", durability=options.durability)
+    node.command = group.command(*node.command)
+    node.env["ERL_EPMD_PORT"] = str(free_port())
+    if threads := options.threads:
+        node.configure(threads=threads, spread_clients="always")
+        # The VM would start no more dirty schedulers than this machine has cores.
+        node.env["ERL_ZFLAGS"] = f"+SDcpu {threads}:{threads} {node.env.get('ERL_ZFLAGS', '')}"
+    yield node
+    if threads:
+        assert network_threads(node) >= threads
+
+
+@pytest.fixture
+def start(node, group, options):
+    """Starts the server and its neighbor, and returns the budget in MiB that it has chosen."""
+
+    def start():
+        node.launch().connect()
+        if options.neighbor:
+            neighbor = Process(f"{node.directory}.neighbor")
+            neighbor.command = group.command(sys.executable, "-c", NEIGHBOR, options.neighbor)
+            neighbor.launch()
+        pattern = re.compile(r"memory budget (\d+) MiB")
+        return int(wait_until("the log names the budget", lambda: pattern.search(node.output()))[1])
+
+    return start
+
+
+def network_threads(node):
+    names = []
+    for task in Path(f"/proc/{node.process.pid}/task").iterdir():
+        # A thread may have ended meanwhile.
+        with suppress(OSError):
+            names.append((task / "comm").read_text())
+    return names.count("ferric-net\n")
+
+
+def value(number):
+    return incompressible(number, VALUE_BYTES)
+
+
+def test_strings_are_served_before_and_after_a_crash(node, group, start, options):
+    keys = (options.data or DEFAULT_DATA_MIB) * (1 << 20) // VALUE_BYTES
+
+    def send(phase, numbers, command, expected):
+        client, peak = Client(node.port, is_binary=True), 0
+        for first in range(0, len(numbers), PIPELINE):
+            batch = numbers[first : first + PIPELINE]
+            for number, reply in zip(batch, client.pipeline(list(map(command, batch)))):
+                assert reply == expected(number), f"{phase}: wrong reply for key {number}"
+            peak = max(peak, group.unreclaimable())
+        print(f"{phase}: at most {peak >> 20} MiB of memory that the kernel cannot reclaim")
+
+    def read():
+        sample = random.Random(seed()).sample(range(keys), min(keys // 4, MAX_READS))
+        send("read", sample, lambda n: ("GET", b"k%011d" % n), value)
+        assert node.client()("DBSIZE") == keys
+
+    start()
+    for count in (keys, keys // OVERWRITTEN_PART):
+        send("write", range(count), lambda n: ("SET", b"k%011d" % n, value(n)), lambda _: "OK")
+    assert node.client()("SAVE") == "OK"
+    read()
+    group.kill()
+    start()
+    read()
+
+
+@pytest.mark.only_with("collections")
+def test_collections_are_served_to_many_clients(node, group, start, options):
+    start()
+    data_bytes = (options.data or DEFAULT_DATA_MIB) << 20
+    large_collections.write_and_use(node.port, data_bytes, options.collections, group.unreclaimable)
+
+
+@pytest.mark.only_with("mix")
+def test_a_mix_of_all_commands_starves_no_background_work(node, start, options, tmp_path):
+    mix, http_port = Process(tmp_path / "mix"), free_port()
+    mix.command = [harness_program("memory-mix"), "--port", node.port, "--http-port", http_port]
+    node.configure(
+        http_port=http_port,
+        archive=tmp_path / "archive",
+        cloud_tier_local_limit=f"{(options.data or 4 * options.limit) // 2}mb",
+        serve_replicas="yes",
+        serve_replicas_target="redis8",
+        serve_replicas_modules="yes",
+        serve_replicas_max_lag="64gb",
+    )
+    budget_mib = start()
+    mix.command += ["--data", options.data or 10 * budget_mib, "--seconds", options.mix]
+    background.accompany(node.port, mix)
+    print(re.search("VmHWM.*", Path(f"/proc/{node.process.pid}/status").read_text())[0])
