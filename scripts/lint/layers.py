@@ -19,7 +19,7 @@ LAYERS = {
 }
 FEATURES = "features"
 # One of these features may use those before it. The engine's features use no other.
-FEATURE_ORDER = {"native/server": "search archive feed replication groups erasure"}
+FEATURE_ORDER = {"native/server": "search time_series archive feed replication groups erasure"}
 
 LITERALS_AND_COMMENTS = re.compile(
     r"""//.*|\bb?r(\#*)"(?s:.*?)"\1|"(?:[^"\\]|\\(?s:.))*"|'(?:[^'\\\n]|\\.)'"""

@@ -236,7 +236,7 @@ def upgrade(network: Network, pages: dict[str, Page]) -> None:
         restart(node, RELEASE)
     first.shell.expect(http_get("/metrics"), "\nferricstore_cluster_version 2\n")
     first.shell.run(finalize)
-    first.shell.poll(http_get("/metrics") + " | grep -x 'ferricstore_cluster_version 5'")
+    first.shell.poll(http_get("/metrics") + " | grep -x 'ferricstore_cluster_version 6'")
     expect_service(nodes)
     first.stop()
     first.server.expect(f"'{PREVIOUS_RELEASE}/bin/ferricstore' start", "cannot start", status=1)

@@ -16,9 +16,9 @@ use sha2::{Digest, Sha256};
 pub const FIRST_VERSION: u32 = 1;
 /// The cluster version of release 8adf7f8a, which has added membership changes and disk format 5.
 pub const SECOND_VERSION: u32 = 2;
-/// The highest cluster version that this build supports. It has rules for single databases, which
-/// earlier releases would not enforce. Version 4, of release 3327e68a, has let slots move.
-pub const VERSION: u32 = 5;
+/// The highest cluster version that this build supports. It allows disk format 7. Version 5, of
+/// release 3b7a3d59, has rules for single databases, and version 4, of 3327e68a, has let slots move.
+pub const VERSION: u32 = 6;
 /// The maximum size of a cluster, including learners.
 pub const MAX_NODES: usize = 15;
 /// The longest name or address of a node, in bytes.
@@ -33,7 +33,8 @@ pub(crate) fn format_of(version: u32) -> Format {
         ..SECOND_VERSION => Format::V4,
         SECOND_VERSION => Format::V5,
         // Version 3 is that of release 34875108.
-        _ => Format::V6,
+        3..=5 => Format::V6,
+        _ => Format::V7,
     }
 }
 

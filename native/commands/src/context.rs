@@ -30,6 +30,9 @@ pub trait Caller {
     /// Whether the command has waited for a key.
     fn has_waited(&self) -> bool;
 
+    /// Whether the command runs again because its wait has ended with [`TimeoutReply::Rerun`].
+    fn has_timed_out(&self) -> bool;
+
     /// Whether the open transaction holds only this command, which may therefore wait for a key.
     fn is_alone_in_transaction(&self) -> bool;
 
@@ -77,6 +80,13 @@ pub trait Caller {
 
     /// Whether the user may run a command with these arguments and also read every key.
     fn reads_all_keys(&self, args: Args<'_>) -> bool;
+
+    /// Whether the user may read, or else write, a key that the command with these arguments has
+    /// found by itself. A refusal is logged.
+    fn may_use_key(&self, args: Args<'_>, key: &[u8], writes: bool) -> bool;
+
+    /// Whether the keys of other slots may belong to another group, now or soon.
+    fn has_groups(&self) -> bool;
 }
 
 /// A command's request to block until a key changes.
@@ -89,8 +99,7 @@ pub struct BlockRequest<'a> {
     pub kind: Kind,
     /// Timeout in milliseconds; 0 for none.
     pub timeout_ms: u64,
-    /// The command waits for new entries for a consumer group. The wait ends if the group is
-    /// deleted.
+    /// The command also runs again if the key is removed, as for a consumer group.
     pub of_group: bool,
     /// Milliseconds after which the command is rerun, because the group expires or one of its
     /// pending entries becomes claimable.
@@ -118,6 +127,8 @@ pub enum TimeoutReply {
     LocalAndReplicas(u64),
     /// The cursor from the command's first argument, and no events.
     NoChanges,
+    /// The command's own, for which it is run again.
+    Rerun,
 }
 
 /// The work that a command shares with others of its pipeline.

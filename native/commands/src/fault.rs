@@ -177,6 +177,7 @@ impl From<WriteError> for Fault {
             WriteError::NoObject => {
                 Fault::error("ERR the key's value has an unexpected representation")
             }
+            WriteError::Unfinalized => format!("ERR {error}").into(),
             WriteError::Failed | WriteError::Closed => Fault::Failed,
             WriteError::TooLarge => {
                 Fault::error("ERR string exceeds maximum allowed size (proto-max-bulk-len)")

@@ -397,7 +397,7 @@ fn a_version_from_the_future_is_refused_by_name() {
     let sample = Sample::new(true);
     let reason = |file: &Path, version_at: usize, checked: std::ops::Range<usize>| {
         let mut bytes = disk::bytes(&sample.io, file);
-        bytes[version_at] += 1;
+        bytes[version_at] = 99;
         let crc = crc32c::crc32c(&bytes[checked]);
         bytes[8..12].copy_from_slice(&crc.to_le_bytes());
         let io = sample.io.snapshot();
@@ -407,8 +407,8 @@ fn a_version_from_the_future_is_refused_by_name() {
             other => panic!("{:?}", other.err()),
         }
     };
-    assert!(reason(&disk::manifest(), 12, 12..48).contains("version 7"));
-    assert!(reason(&disk::segments(&sample.io)[1], 12, 12..64).contains("version 2"));
+    assert!(reason(&disk::manifest(), 12, 12..48).contains("version 99"));
+    assert!(reason(&disk::segments(&sample.io)[1], 12, 12..64).contains("version 99"));
 }
 
 #[test]

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use ferric_commands::BlockRequest;
@@ -98,6 +98,8 @@ pub struct Waiter {
     of_group: bool,
     /// The reply on timeout.
     pub timeout_reply: TimeoutReply,
+    /// Set for [`TimeoutReply::Rerun`] before the command runs for the last time.
+    pub has_timed_out: AtomicBool,
     /// The reply is suppressed (CLIENT REPLY).
     pub silent: bool,
     /// For its command's write, if another node has asked for a receipt.
@@ -458,6 +460,7 @@ impl Blocked {
             deadline_ms,
             expiry_ms: request.expires_in_ms.map(|left| steady_ms.saturating_add(left)),
             of_group: request.of_group,
+            has_timed_out: AtomicBool::new(false),
             timeout_reply: request.timeout_reply,
             silent,
             label,

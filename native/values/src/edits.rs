@@ -11,7 +11,7 @@ use crate::list::{End, List};
 use crate::page::PageFault;
 use crate::stream::StreamEdit;
 use crate::wire::Reader;
-use crate::{Collection, Kind, keyed, map, set, sorted, stream, string};
+use crate::{Collection, Kind, keyed, map, set, sorted, stream, string, time_series};
 
 /// A removal further from the head of a list than this looks up whether the tail is nearer.
 const NEAR_ELEMENTS: usize = 4096;
@@ -51,6 +51,8 @@ pub enum Edit<'a> {
     RemoveRanks(Range<usize>),
     /// Changes a stream.
     Stream(StreamEdit<'a>),
+    /// Changes a time series.
+    TimeSeries(time_series::Step<'a>),
     /// Only the whole value describes the change.
     Opaque,
 }
@@ -124,6 +126,7 @@ pub fn each_edit(
         Kind::Hash => each_step(delta, hash_step, emit)?,
         Kind::Set => each_step(delta, set_step, emit)?,
         Kind::SortedSet => each_step(delta, sorted_step, emit)?,
+        Kind::TimeSeries => each_step(delta, time_series_step, emit)?,
         Kind::Json | Kind::Bloom | Kind::Cuckoo | Kind::CountMin | Kind::TopK | Kind::TDigest => {
             emit(Edit::Opaque);
         }
@@ -176,6 +179,10 @@ fn sorted_step<'d>(reader: &mut Reader<'d>) -> Result<Edit<'d>, NoEdits> {
         sorted::delta::Step::Remove(member) => Edit::RemoveScored(member),
         sorted::delta::Step::RemoveRange(ranks) => Edit::RemoveRanks(ranks),
     })
+}
+
+fn time_series_step<'d>(reader: &mut Reader<'d>) -> Result<Edit<'d>, NoEdits> {
+    Ok(Edit::TimeSeries(time_series::Step::read(reader)?))
 }
 
 fn of_root(kind: Kind, delta: &[u8], emit: &mut Emit<'_>) -> Result<(), Malformed> {

@@ -1,7 +1,7 @@
 //! The kinds of values.
 
 /// A value's type: what the engine stores in `Meta::kind`. The numbers are part of the format on
-/// disk and must not change.
+/// disk and must not change. The last one, 15, is reserved for types whose images name them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Kind {
@@ -29,10 +29,12 @@ pub enum Kind {
     TopK = 10,
     /// A t-digest.
     TDigest = 11,
+    /// Numbers by their times.
+    TimeSeries = 12,
 }
 
 /// All kinds, by number.
-const KINDS: [Kind; 12] = [
+const KINDS: [Kind; 13] = [
     Kind::String,
     Kind::List,
     Kind::Hash,
@@ -45,6 +47,7 @@ const KINDS: [Kind; 12] = [
     Kind::CountMin,
     Kind::TopK,
     Kind::TDigest,
+    Kind::TimeSeries,
 ];
 
 impl Kind {
@@ -68,6 +71,7 @@ impl Kind {
             Kind::CountMin => "CMSk-TYPE",
             Kind::TopK => "TopK-TYPE",
             Kind::TDigest => "TDIS-TYPE",
+            Kind::TimeSeries => "TSDB-TYPE",
         }
     }
 }

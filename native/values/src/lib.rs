@@ -33,6 +33,7 @@ pub mod string;
 pub mod t_digest;
 pub mod table;
 pub mod thresholds;
+pub mod time_series;
 pub mod top_k;
 mod vectors;
 pub mod wire;

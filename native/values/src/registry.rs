@@ -22,6 +22,7 @@ use super::stream::Stream;
 use super::string::{self, StringDecoder};
 use super::t_digest::TDigest;
 use super::thresholds::Limit;
+use super::time_series::Series;
 use super::top_k::TopK;
 use super::{Collection, Kind, StoredValue, ValueError};
 
@@ -40,6 +41,7 @@ pub fn encoding(entry: &Entry<'_>) -> &'static str {
         Some(Kind::CountMin) => collection::<CountMin>(entry),
         Some(Kind::TopK) => collection::<TopK>(entry),
         Some(Kind::TDigest) => collection::<TDigest>(entry),
+        Some(Kind::TimeSeries) => collection::<Series>(entry),
         _ => "unknown",
     }
 }
@@ -58,7 +60,7 @@ pub struct ValueCodec {
 /// Whether values of this type can have pages.
 #[inline]
 fn is_pageable(kind: u8) -> bool {
-    (Kind::List as u8..=Kind::Stream as u8).contains(&kind)
+    (Kind::List as u8..=Kind::Stream as u8).contains(&kind) || kind == Kind::TimeSeries as u8
 }
 
 /// Whether a value has pages, or has had some.
@@ -77,6 +79,7 @@ impl Codec for ValueCodec {
         if is_pageable(meta.kind) {
             return len > MAX_PACKED
                 || is_paged(meta)
+                || meta.kind == Kind::TimeSeries as u8
                 || self.fixed_page_len().is_some_and(|page| len > page);
         }
         match meta.kind == Kind::String as u8 {
@@ -146,6 +149,7 @@ impl Codec for ValueCodec {
         match Kind::of(kind)? {
             Kind::List => Some(Box::new(List::of_pages(pages)?)),
             Kind::Stream => Some(Box::new(Stream::of_pages(pages)?)),
+            Kind::TimeSeries => Some(Box::new(Series::of_pages(pages)?)),
             _ => None,
         }
     }
@@ -178,6 +182,7 @@ pub fn decode(meta: Meta, image: &[u8]) -> Result<Box<dyn Object>, Malformed> {
         Some(Kind::CountMin) => object::<CountMin>(image),
         Some(Kind::TopK) => object::<TopK>(image),
         Some(Kind::TDigest) => object::<TDigest>(image),
+        Some(Kind::TimeSeries) => object::<Series>(image),
         _ => Err(Malformed),
     }
 }

@@ -9,6 +9,8 @@ const VERSION: u64 = 1;
 /// The version of a chunk that has frames of format 6. Its fields are the same, but release
 /// 8adf7f8a refuses it, which would otherwise append those frames to a snapshot of format 5.
 const FORMAT_6_VERSION: u64 = 2;
+/// The same for format 7, which release 0.5.0 refuses.
+const FORMAT_7_VERSION: u64 = 3;
 /// Length of the magic number, the version and the checksum.
 pub(super) const ENVELOPE_BYTES: usize = 20;
 
@@ -24,6 +26,7 @@ impl Encoder {
         let version = match format {
             Format::V4 | Format::V5 => VERSION,
             Format::V6 => FORMAT_6_VERSION,
+            Format::V7 => FORMAT_7_VERSION,
         };
         Encoder::with_version(magic, version)
     }
@@ -73,7 +76,7 @@ impl<'a> Decoder<'a> {
         let mut decoder = Decoder { name, rest: fields };
         decoder.take(magic.len() as u64)?;
         match decoder.number()? {
-            VERSION | FORMAT_6_VERSION => Ok(decoder),
+            VERSION | FORMAT_6_VERSION | FORMAT_7_VERSION => Ok(decoder),
             _ => Err(Error::TooNew(name.to_owned())),
         }
     }

@@ -20,6 +20,7 @@ pub mod streams;
 mod string_list;
 pub mod strings;
 pub mod suggestions;
+pub mod time_series;
 mod unpaged_algebra;
 
 use ferric_resp::Encoder;
@@ -45,6 +46,7 @@ pub const FAMILIES: &[&[Command]] = &[
     probabilistic::top_k::COMMANDS,
     probabilistic::t_digest::COMMANDS,
     json::COMMANDS,
+    time_series::COMMANDS,
     suggestions::COMMANDS,
     keys::COMMANDS,
     dump::COMMANDS,

@@ -31,6 +31,9 @@ pub(crate) trait Producer: Send + Sync + 'static {
     /// The type of the value.
     type Value: Collection;
 
+    /// The reply for a value of at most this size is not streamed.
+    const MAX_UNSTREAMED_BYTES: u64 = PART_BYTES as u64;
+
     /// Writes the next elements, until the part is full.
     ///
     /// # Errors
@@ -91,7 +94,7 @@ pub(crate) fn stream<P: Producer>(
     begin: impl FnOnce(View<'_, P>, &mut PageReader<'_>, &mut Encoder) -> Result<(usize, P), Fault>,
 ) -> Option<Outcome> {
     let key = ctx.key(name);
-    let pinned = pin(ctx, &key, P::Value::KIND as u8).transpose()?;
+    let pinned = pin(ctx, &key, P::Value::KIND as u8, P::MAX_UNSTREAMED_BYTES).transpose()?;
     Some(pinned.and_then(|value| {
         let (left, mut producer) = with_view::<P::Value, _>(ctx.access, &value, |view, pages| {
             begin(view, pages, ctx.reply)
@@ -130,11 +133,17 @@ pub(crate) fn check<T: Collection>(view: T::View<'_>) -> Outcome {
 }
 
 /// Pins the key's value and counts the lookup, if the reply may be streamed.
-fn pin(ctx: &mut Context<'_, '_>, key: &Key<'_>, kind: u8) -> Result<Option<PinnedObject>, Fault> {
+fn pin(
+    ctx: &mut Context<'_, '_>,
+    key: &Key<'_>,
+    kind: u8,
+    max_unstreamed_bytes: u64,
+) -> Result<Option<PinnedObject>, Fault> {
     let Some(engine) = ctx.caller.streams_from() else { return Ok(None) };
     let lookup = Lookup::new(ctx);
     let mut locked = ctx.access.acquire(key)?;
-    let is_large = |entry: Entry<'_>| entry.meta.kind == kind && size(&entry) > PART_BYTES as u64;
+    let is_large =
+        |entry: Entry<'_>| entry.meta.kind == kind && size(&entry) > max_unstreamed_bytes;
     if !locked.peek(key)?.is_some_and(is_large) {
         return Ok(None);
     }

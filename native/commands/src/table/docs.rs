@@ -657,6 +657,112 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("topk.query", "key:key item:string+"),
     ("topk.reserve", "key:key topk:integer [params=(width:integer depth:integer decay:double)]"),
     ("touch", "key:key+"),
+    (
+        "ts.add",
+        "key:key timestamp:string value:double [RETENTION~retentionPeriod:integer] \
+         [ENCODING~enc=<UNCOMPRESSED | COMPRESSED>] [CHUNK_SIZE~size:integer] \
+         [DUPLICATE_POLICY~policy=<BLOCK | FIRST | LAST | MIN | MAX | SUM>] \
+         [ON_DUPLICATE~override=<BLOCK | FIRST | LAST | MIN | MAX | SUM>] \
+         [IGNORE~ignore=(maxTimeDiff:integer maxValDiff:double)] [LABELS~labels=(label:string \
+         value:string)+]",
+    ),
+    (
+        "ts.alter",
+        "key:key [RETENTION~retentionPeriod:integer] [CHUNK_SIZE~size:integer] \
+         [DUPLICATE_POLICY~policy=<BLOCK | FIRST | LAST | MIN | MAX | SUM>] \
+         [IGNORE~ignore=(maxTimeDiff:integer maxValDiff:double)] [LABELS~labels=(label:string \
+         value:string)+]",
+    ),
+    (
+        "ts.create",
+        "key:key [RETENTION~retentionPeriod:integer] [ENCODING~enc=<UNCOMPRESSED | COMPRESSED>] \
+         [CHUNK_SIZE~size:integer] [DUPLICATE_POLICY~policy=<BLOCK | FIRST | LAST | MIN | MAX | \
+         SUM>] [IGNORE~ignore=(maxTimeDiff:integer maxValDiff:double)] \
+         [LABELS~labels=(label:string value:string)+]",
+    ),
+    (
+        "ts.createrule",
+        "sourceKey:key destKey:key#1 AGGREGATION~aggregator:string bucketDuration:integer \
+         [alignTimestamp:integer]",
+    ),
+    (
+        "ts.decrby",
+        "key:key subtrahend:double [TIMESTAMP~timestamp:string] \
+         [RETENTION~retentionPeriod:integer] [ENCODING~enc=<UNCOMPRESSED | COMPRESSED>] \
+         [CHUNK_SIZE~size:integer] [DUPLICATE_POLICY~policy=<BLOCK | FIRST | LAST | MIN | MAX | \
+         SUM>] [IGNORE~ignore=(maxTimeDiff:integer maxValDiff:double)] \
+         [LABELS~labels=(label:string value:string)+]",
+    ),
+    ("ts.del", "key:key fromTimestamp:string toTimestamp:string"),
+    ("ts.deleterule", "sourceKey:key destKey:string"),
+    ("ts.get", "key:key [LATEST]"),
+    (
+        "ts.incrby",
+        "key:key addend:double [TIMESTAMP~timestamp:string] [RETENTION~retentionPeriod:integer] \
+         [ENCODING~enc=<UNCOMPRESSED | COMPRESSED>] [CHUNK_SIZE~size:integer] \
+         [DUPLICATE_POLICY~policy=<BLOCK | FIRST | LAST | MIN | MAX | SUM>] \
+         [IGNORE~ignore=(maxTimeDiff:integer maxValDiff:double)] [LABELS~labels=(label:string \
+         value:string)+]",
+    ),
+    ("ts.info", "key:key [DEBUG]"),
+    ("ts.madd", "sample=(key:key timestamp:string value:double)+"),
+    (
+        "ts.mget",
+        "[LATEST] [labels=<WITHLABELS | SELECTED_LABELS~label:string+>] FILTER~filterExpr:string+",
+    ),
+    (
+        "ts.mrange",
+        "fromTimestamp:string toTimestamp:string [LATEST] [FILTER_BY_TS~ts:integer+] \
+         [FILTER_BY_VALUE~values=(min:double max:double)] [labels=<WITHLABELS | \
+         SELECTED_LABELS~label:string+>] [COUNT~count:integer] [ALIGN~align:string] \
+         [aggregation=(AGGREGATION~aggregators:string bucketDuration:integer \
+         [BUCKETTIMESTAMP~bt:string] [EMPTY])] [EXCLUDEEMPTY]@8.10.0 FILTER~filterExpr:string+ \
+         [groupby=(GROUPBY~label:string REDUCE~reducer:string)]",
+    ),
+    (
+        "ts.mrevrange",
+        "fromTimestamp:string toTimestamp:string [LATEST] [FILTER_BY_TS~ts:integer+] \
+         [FILTER_BY_VALUE~values=(min:double max:double)] [labels=<WITHLABELS | \
+         SELECTED_LABELS~label:string+>] [COUNT~count:integer] [ALIGN~align:string] \
+         [aggregation=(AGGREGATION~aggregators:string bucketDuration:integer \
+         [BUCKETTIMESTAMP~bt:string] [EMPTY])] [EXCLUDEEMPTY]@8.10.0 FILTER~filterExpr:string+ \
+         [groupby=(GROUPBY~label:string REDUCE~reducer:string)]",
+    ),
+    (
+        "ts.nrange",
+        "numkeys:integer key:key+ fromTimestamp:string toTimestamp:string [LATEST] \
+         [FILTER_BY_TS~ts:integer+] [FILTER_BY_VALUE~values=(min:double max:double)] \
+         [COUNT~count:integer] [ALIGN~align:string] [aggregation=(AGGREGATION~aggregators:string+ \
+         bucketDuration:integer [BUCKETTIMESTAMP~bt:string] [EMPTY])]",
+    ),
+    (
+        "ts.nrevrange",
+        "numkeys:integer key:key+ fromTimestamp:string toTimestamp:string [LATEST] \
+         [FILTER_BY_TS~ts:integer+] [FILTER_BY_VALUE~values=(min:double max:double)] \
+         [COUNT~count:integer] [ALIGN~align:string] [aggregation=(AGGREGATION~aggregators:string+ \
+         bucketDuration:integer [BUCKETTIMESTAMP~bt:string] [EMPTY])]",
+    ),
+    ("ts.queryindex", "filterExpr:string+"),
+    ("ts.querylabels", "subject=<LABELS | VALUES~label:string> [FILTER~filterExpr:string+]"),
+    (
+        "ts.range",
+        "key:key fromTimestamp:string toTimestamp:string [LATEST] [FILTER_BY_TS~ts:integer+] \
+         [FILTER_BY_VALUE~values=(min:double max:double)] [COUNT~count:integer] \
+         [ALIGN~align:string] [aggregation=(AGGREGATION~aggregators:string bucketDuration:integer \
+         [BUCKETTIMESTAMP~bt:string] [EMPTY])]",
+    ),
+    (
+        "ts.read",
+        "key:key timestamp:string [BLOCK~block=(milliseconds:integer min_count:integer)] \
+         [MAX_COUNT~max_count:integer]",
+    ),
+    (
+        "ts.revrange",
+        "key:key fromTimestamp:string toTimestamp:string [LATEST] [FILTER_BY_TS~ts:integer+] \
+         [FILTER_BY_VALUE~values=(min:double max:double)] [COUNT~count:integer] \
+         [ALIGN~align:string] [aggregation=(AGGREGATION~aggregators:string bucketDuration:integer \
+         [BUCKETTIMESTAMP~bt:string] [EMPTY])]",
+    ),
     ("ttl", "key:key"),
     ("type", "key:key"),
     ("unlink", "key:key+"),

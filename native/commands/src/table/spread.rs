@@ -59,7 +59,7 @@ pub enum Merge {
 pub(super) fn spread_of(full_name: &str, command: &Command) -> Spread {
     use Merge::{ByKey, Concatenate, First, FirstSuccess, Min, RandomValue, Sum};
     match full_name {
-        "mget" => Spread::Scattered(ByKey),
+        "mget" | "ts.madd" => Spread::Scattered(ByKey),
         "mset" => Spread::Scattered(First),
         "del" | "unlink" | "exists" | "touch" => Spread::Scattered(Sum),
         "publish" | "spublish" => Spread::Channel,
@@ -89,6 +89,9 @@ pub(super) fn spread_of(full_name: &str, command: &Command) -> Spread {
         "ft.dictadd" | "ft.dictdel" | "ft.config|set" => Spread::Shared(First),
         "ft.cursor|read" | "ft.cursor|del" => Spread::Shared(Merge::Custom),
         "ft.config|get" | "ft.dictdump" | "ft.explain" | "ft.explaincli" => Spread::Any,
+        "ts.mget" | "ts.mrange" | "ts.mrevrange" | "ts.queryindex" | "ts.querylabels" => {
+            Spread::Shared(Merge::Custom)
+        }
         "scan" => Spread::Scan,
         "acl|load" | "ferricstore.token|create" | "ferricstore.token|revoke" => Spread::First,
         "ferricstore.token|check" | "ferricstore.token|list" => Spread::First,
@@ -127,6 +130,7 @@ pub(super) fn routing_traits(full_name: &str, command: &Command) -> [Option<Trai
             Some(Trait::UsesAccessStats)
         }
         _ if command.group == "search" => Some(Trait::DependsOnAllKeys),
+        _ if command.group == "timeseries" && command.of_server => Some(Trait::DependsOnAllKeys),
         _ if command.group == "pubsub"
             && command.runs == Runs::Leader
             && !has(Flag::MayReplicate) =>

@@ -532,7 +532,7 @@ const REPLICAS: &[Setting] = &[
         )
         .config("serve-replicas-target", Mutable),
     setting("serve-replicas-modules", Bool, "no")
-        .doc("Whether replicas have the modules for JSON and the probabilistic types.")
+        .doc("Whether replicas have the modules for JSON, time series and the probabilistic types.")
         .config("serve-replicas-modules", Mutable),
     setting("serve-replicas-databases", integer(1, 65_535), "16")
         .doc("Number of databases that replicas have. A key in a higher one stops them.")

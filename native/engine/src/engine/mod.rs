@@ -601,4 +601,11 @@ impl Engine {
     pub fn format(&self) -> Format {
         self.core().log.format.get()
     }
+
+    /// Whether the store has ever had a value of a type that needs format 7. It is true before the
+    /// first one is [announced](crate::Observer::announced).
+    pub fn has_used_newest_types(&self) -> bool {
+        let format = &self.core().log.format;
+        format.are_newest_types_used() || format.stored() >= Format::V7
+    }
 }

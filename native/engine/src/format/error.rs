@@ -113,6 +113,9 @@ pub enum WriteError {
     /// The key has no object that could be patched: the command has not read it first.
     #[error("the key has no object")]
     NoObject,
+    /// The value's type needs a format that the store may not write yet.
+    #[error("this type needs a finalized cluster; upgrade all nodes and run `cluster finalize`")]
+    Unfinalized,
     /// This store is a follower: only its leader or its source writes to it.
     #[error("this node is not the leader")]
     Following,

@@ -3,10 +3,13 @@
 //! A single server writes the newest one. A cluster keeps its format until it is finalized, so that
 //! its nodes can go back to the release that they ran before. The leader then raises `STORE` and
 //! marks its frames, and a follower raises `STORE` before it stores a marked frame.
+//!
+//! Format 7 only adds types. `STORE` is raised to it before the first frame with a value of one of
+//! them, so that a store without any can still go back.
 
 use std::io::{ErrorKind, Result};
 use std::path::Path;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use ferric_io::{File, Io, OpenMode};
 
@@ -24,11 +27,21 @@ pub enum Format {
     V5 = 5,
     /// Hashes, sets and sorted sets can have pages.
     V6 = 6,
+    /// There are values of the types from 12 on.
+    V7 = 7,
 }
 
+/// The lowest [type](crate::Meta::kind) that needs format 7.
+pub(crate) const FIRST_KIND_OF_FORMAT_7: u8 = 12;
+
 impl Format {
-    /// The format that a single server writes.
-    pub const NEWEST: Format = Format::V6;
+    /// The format that a single server may write.
+    pub const NEWEST: Format = Format::V7;
+
+    /// The format that `STORE` gets as soon as this one may be written.
+    pub(crate) fn before_use(self) -> Format {
+        self.min(Format::V6)
+    }
 
     /// The format of a readable version of `STORE`. Older stores are continued in format 4.
     #[inline]
@@ -36,7 +49,8 @@ impl Format {
         match version {
             ..=4 => Format::V4,
             5 => Format::V5,
-            _ => Format::V6,
+            6 => Format::V6,
+            _ => Format::V7,
         }
     }
 }
@@ -46,6 +60,8 @@ impl Format {
 pub(crate) struct FormatGate {
     writable: AtomicU32,
     stored: AtomicU32,
+    /// A value that needs format 7 is about to be logged, or has been.
+    is_used: AtomicBool,
 }
 
 impl FormatGate {
@@ -56,12 +72,26 @@ impl FormatGate {
     }
 
     /// The format in `STORE`, which covers all data. It is higher than [`Self::get`] on a node that
-    /// has restarted between storing a newer frame and learning that its cluster is finalized.
+    /// has restarted between storing a newer frame and learning that its cluster is finalized, and
+    /// lower while the newest types are unused.
     pub(crate) fn stored(&self) -> Format {
         Format::of_version(self.stored.load(Ordering::Acquire))
     }
 
-    /// Allows `writable`, once `STORE` durably records `stored`, which must not be lower.
+    /// Call before logging a value that needs format 7. False if that may not be written.
+    pub(crate) fn use_newest_types(&self) -> bool {
+        let is_allowed = self.get() >= Format::V7;
+        self.is_used.fetch_or(is_allowed, Ordering::SeqCst);
+        is_allowed
+    }
+
+    /// Whether `STORE` needs format 7 before a frame that has been sealed is written.
+    pub(crate) fn are_newest_types_used(&self) -> bool {
+        self.is_used.load(Ordering::SeqCst)
+    }
+
+    /// Allows `writable`, once `STORE` durably records `stored`, which must not be lower than
+    /// [`Format::before_use`].
     pub(crate) fn raise(&self, writable: Format, stored: Format) {
         self.stored.fetch_max(stored as u32, Ordering::AcqRel);
         self.writable.fetch_max(writable as u32, Ordering::AcqRel);

@@ -75,6 +75,9 @@ pub struct Footprint {
     pub paged: u64,
     /// References to parts of pages. Edits split them, so there may be many for one page.
     pub slices: usize,
+    /// Very many such values grow side by side, by a few bytes at a time. Short pages keep their
+    /// roots small, and with them their memory and the cost of each new base.
+    pub grows_slowly: bool,
 }
 
 /// The parameters of a page that a value is asked to produce.

@@ -326,17 +326,20 @@ impl Committer {
         Ok(())
     }
 
-    /// Raises the format if the cluster has been finalized, and returns the flags for the next
-    /// frame.
+    /// Raises the format if the cluster has been finalized or a value needs that, and returns the
+    /// flags for the next frame.
     fn format_flags(&mut self) -> Result<u32> {
         if let Some(allowed) = self.log.replication.as_ref().map(|it| it.format()) {
-            match self.raise_format(allowed) {
+            match self.raise_format(allowed, allowed.before_use()) {
                 // The frame is of the old format, and the next one tries again.
                 Err(error) if is_full(&error) || lacks_descriptors(&error) => {}
                 raised => raised?,
             }
         }
-        Ok(Frame::format_flags(self.log.format.get()))
+        if self.log.format.are_newest_types_used() {
+            self.raise_format(Format::V7, Format::V7)?;
+        }
+        Ok(Frame::format_flags(self.log.format.get().min(self.log.format.stored())))
     }
 
     /// The file of the frame's segment, with space for the frame.
@@ -442,9 +445,9 @@ unsafe fn finish_frame(start: *mut u8, header: Frame) -> u32 {
 }
 
 impl Committer {
-    /// Allows `format`, and first raises `STORE` to it if that is older.
-    pub(crate) fn raise_format(&mut self, format: Format) -> Result<()> {
-        if format <= self.log.format.get() {
+    /// Allows `writable`, and first raises `STORE` to `format` if it is older.
+    pub(crate) fn raise_format(&mut self, writable: Format, format: Format) -> Result<()> {
+        if writable <= self.log.format.get() && format <= self.log.format.stored() {
             return Ok(());
         }
         if format > self.log.format.stored() {
@@ -457,7 +460,7 @@ impl Committer {
             }
             written?;
         }
-        self.log.format.raise(format, format);
+        self.log.format.raise(writable, format);
         Ok(())
     }
 }

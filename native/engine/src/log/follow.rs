@@ -172,7 +172,7 @@ impl Committer {
         // The frame has been verified, so all its bytes are present.
         let whole = &bytes[..frame.len as usize];
         let sequence = records.map(|(_, record)| record.header.sequence).max().unwrap_or(0);
-        self.raise_format(frame.format()).map_err(not_stored)?;
+        self.raise_format(frame.format(), frame.format()).map_err(not_stored)?;
         let place = self.log.locate_frame(&frame)?;
         if self.current.as_ref().is_some_and(|(segment, _)| *segment != place.segment) {
             // The next segment is made when this one is complete on disk.

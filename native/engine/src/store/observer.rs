@@ -21,6 +21,11 @@ pub trait Observer: Send + Sync {
     /// writer by [`crate::Access::take_changed`], or else to [`Observer::expired`].
     fn changed(&self, space: u16, key: &[u8], change: Change) -> bool;
 
+    /// Called before a key gets a whole value of a type that needs format 7, by any means but
+    /// replication, and by [`crate::Locked::announce`]. The write may yet fail or be rolled back.
+    /// Unlike [`Observer::changed`], it costs other types nothing.
+    fn announced(&self, _space: u16, _key: &[u8]) {}
+
     /// Called instead of [`Observer::changed`] when a follower has applied a record of this key,
     /// also in the reserved key space. The record may be uncommitted, and may leave the value as it
     /// was.

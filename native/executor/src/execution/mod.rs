@@ -1,4 +1,4 @@
-//! Layer 4: decodes, admits, routes and runs commands. It reaches handlers and features only
+//! Decodes, admits, routes and runs commands. It reaches handlers and features only
 //! through the tables and [features](crate::node::features) that the server was opened with.
 
 mod async_databases;

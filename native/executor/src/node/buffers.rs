@@ -91,7 +91,7 @@ pub(super) fn charge_all(server: &Server, clients: &[Arc<Client>]) {
     // The longest mailbox stands for all, because their sum counts a message once per subscriber.
     let messages = clients.iter().map(|client| client.mailbox().bytes()).max().unwrap_or(0);
     let shared = server.node.scripts.memory_bytes() + messages + ferric_resp::pool::bytes();
-    account.set(Purpose::Idle, shared as u64 + server.features().memory().kept_for_readers);
+    account.set(Purpose::Idle, shared as u64 + server.features().memory().kept);
 }
 
 /// Charges the `bytes` of replies that the application has collected for a client. Returns whether

@@ -1,6 +1,7 @@
 //! The execution context of the server's command handlers.
 
 use std::ops::Range;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::context::KeyFilter;
 use ferric_commands::idle_times::IdleTimes;
@@ -56,6 +57,10 @@ impl Caller for Invocation<'_> {
 
     fn has_waited(&self) -> bool {
         self.session.has_waited()
+    }
+
+    fn has_timed_out(&self) -> bool {
+        self.session.resuming().is_some_and(|waiter| waiter.has_timed_out.load(Relaxed))
     }
 
     fn is_alone_in_transaction(&self) -> bool {
@@ -116,6 +121,16 @@ impl Caller for Invocation<'_> {
 
     fn reads_all_keys(&self, args: Args<'_>) -> bool {
         self.server.reads_all_keys(self.session, args)
+    }
+
+    fn may_use_key(&self, args: Args<'_>, key: &[u8], writes: bool) -> bool {
+        self.server.may_use_key(self.session, args, key, writes)
+    }
+
+    fn has_groups(&self) -> bool {
+        let groups = self.server.groups();
+        self.server.is_clustered()
+            && (groups.is_sharded() || groups.routes.load().record.outgoing.is_some())
     }
 }
 

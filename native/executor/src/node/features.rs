@@ -91,6 +91,9 @@ pub trait Feature: Any + Send + Sync {
         Admission::Admit
     }
 
+    /// See [`ferric_engine::Observer::announced`].
+    fn announced(&self, space: u16, key: &[u8]) {}
+
     /// See [`ferric_engine::Observer::replicated`].
     fn replicated(&self, space: u16, key: &[u8]) {}
 
@@ -127,8 +130,8 @@ pub struct OpenedStore<'s> {
 pub struct FeatureMemory {
     /// What the feature has charged to the store's budget itself.
     pub derived: u64,
-    /// What it keeps for the readers of the log. The caches have to leave that free.
-    pub kept_for_readers: u64,
+    /// What it keeps besides, as for the readers of the log. The caches have to leave that free.
+    pub kept: u64,
 }
 
 /// A command with the replies of all groups.
@@ -228,7 +231,7 @@ impl Features {
         let each = self.iter().map(|it| it.memory());
         each.fold(FeatureMemory::default(), |sum, it| FeatureMemory {
             derived: sum.derived + it.derived,
-            kept_for_readers: sum.kept_for_readers + it.kept_for_readers,
+            kept: sum.kept + it.kept,
         })
     }
 

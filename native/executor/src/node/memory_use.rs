@@ -55,9 +55,8 @@ impl MemoryUse {
         let store = stats.memory_bytes() - stats.mapped_bytes + of_features.derived;
         let work = account.work_bytes().saturating_sub(account.bytes(Purpose::Reserved));
         let pooled = ferric_resp::pool::bytes() as u64;
-        let background = account.bytes(Purpose::Transfers)
-            + account.bytes(Purpose::Exports)
-            + of_features.kept_for_readers;
+        let background =
+            account.bytes(Purpose::Transfers) + account.bytes(Purpose::Exports) + of_features.kept;
         let charged =
             clients + scripts + background + pooled + work + account.bytes(Purpose::Decoding);
         let lost = process.anonymous.saturating_sub(runtime + store + charged);

@@ -1,4 +1,4 @@
-//! Layer 3: `Server`, `Session` and the context of a command, with the operations that span several
+//! `Server`, `Session` and the context of a command, with the operations that span several
 //! registries. Nothing here runs a command.
 
 pub mod buffers;

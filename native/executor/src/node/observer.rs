@@ -230,6 +230,10 @@ impl Observer for KeyspaceObserver {
         self.is_observed() && self.report(space, key, change)
     }
 
+    fn announced(&self, space: u16, key: &[u8]) {
+        self.features.iter().for_each(|it| it.announced(space, key));
+    }
+
     fn replicated(&self, space: u16, key: &[u8]) {
         self.features.iter().for_each(|it| it.replicated(space, key));
     }

@@ -8,6 +8,7 @@ pub(crate) mod feed;
 pub(crate) mod groups;
 pub(crate) mod replication;
 pub(crate) mod search;
+pub(crate) mod time_series;
 
 use std::sync::LazyLock;
 
@@ -17,6 +18,7 @@ use crate::services::metrics::{Metric, OTHER_NUMBERS, STORE_METRICS};
 
 pub(crate) const HANDLERS: &[&[Handlers]] = &[
     search::commands::ALL,
+    &[time_series::commands::HANDLERS],
     &[archive::commands::HANDLERS],
     feed::commands::ALL,
     replication::commands::ALL,
@@ -31,6 +33,7 @@ pub static METRICS: LazyLock<Vec<&Metric>> = LazyLock::new(|| {
         feed::METRICS,
         replication::METRICS,
         search::METRICS,
+        time_series::METRICS,
         groups::metrics::METRICS,
         OTHER_NUMBERS,
     ];
@@ -41,6 +44,7 @@ pub static METRICS: LazyLock<Vec<&Metric>> = LazyLock::new(|| {
 pub(crate) fn assemble(archiving: Option<archive::Archiving>) -> Features {
     let all = [
         Some(Attached::new(search::Search::default())),
+        Some(Attached::new(time_series::LabelIndexes::default())),
         archiving.map(Attached::new),
         Some(Attached::new(feed::Feed::default())),
         Some(Attached::new(replication::Replication::default())),

@@ -269,6 +269,33 @@ pub const SUBJECTS: &[Subject] = &[
         ..SKETCH
     },
     Subject {
+        name: "time series",
+        sections: &["key", "time series"],
+        // Both sizes have as many samples in their growing blocks.
+        size: 1024,
+        can_have_pages: true,
+        fill: |world, size| {
+            world.run("TS.CREATE k DUPLICATE_POLICY SUM LABELS name k");
+            let sample =
+                |_: &World, n: usize| vec!["k".into(), n.to_string(), (n * n % 997).to_string()];
+            add(world, "TS.MADD", size + FEW_ENTRIES, sample);
+        },
+        change: &["TS.INCRBY {key} 1 TIMESTAMP 99999"],
+        ..SKETCH
+    },
+    Subject {
+        name: "many time series",
+        sections: &["labels"],
+        size: 100,
+        fill: |world, size| {
+            world.run("TS.ADD k 1 1 LABELS all yes");
+            world.run_each(size, |n| format!("TS.ADD series:{n} 1 1 LABELS all yes number {n}"));
+            world.run("TS.QUERYINDEX number=1");
+        },
+        change: &["TS.INCRBY {key} 1 TIMESTAMP 1"],
+        ..SKETCH
+    },
+    Subject {
         name: "suggestions",
         sections: &["key", "suggestions"],
         size: 200,

@@ -47,6 +47,7 @@ pub enum Kind {
     Set,
     SortedSet,
     Stream,
+    TimeSeries,
     Json,
     Bloom,
     Cuckoo,
@@ -63,7 +64,7 @@ pub fn words(line: &str) -> Command {
 }
 
 impl Kind {
-    pub const ALL: [Kind; 13] = [
+    pub const ALL: [Kind; 14] = [
         Kind::String,
         Kind::List,
         Kind::Hash,
@@ -71,6 +72,7 @@ impl Kind {
         Kind::Set,
         Kind::SortedSet,
         Kind::Stream,
+        Kind::TimeSeries,
         Kind::Json,
         Kind::Bloom,
         Kind::Cuckoo,
@@ -83,6 +85,7 @@ impl Kind {
     pub fn create(self, key: &str) -> Option<Command> {
         Some(words(&match self {
             Kind::Json => format!("JSON.SET {key} $ []"),
+            Kind::TimeSeries => format!("TS.CREATE {key}"),
             Kind::Bloom => format!("BF.RESERVE {key} 0.000000001 200"),
             Kind::CountMin => format!("CMS.INITBYDIM {key} 200 4"),
             Kind::TopK => format!("TOPK.RESERVE {key} 3"),
@@ -112,6 +115,7 @@ impl Kind {
             Kind::Set => format!("SADD {key}"),
             Kind::SortedSet => format!("ZADD {key}"),
             Kind::Stream => format!("XADD {key} 1{id}-0 field"),
+            Kind::TimeSeries => return words(&format!("TS.ADD {key} 1{id} 1{id}")),
             Kind::Json => format!("JSON.ARRAPPEND {key} $"),
             Kind::Bloom => return words(&format!("BF.ADD {key} {id}")),
             Kind::Cuckoo => return words(&format!("CF.ADD {key} item")),
@@ -153,6 +157,7 @@ impl Kind {
             Kind::Set => format!("SMEMBERS {key}"),
             Kind::SortedSet => format!("ZRANGE {key} 0 -1"),
             Kind::Stream => format!("XRANGE {key} - +"),
+            Kind::TimeSeries => format!("TS.RANGE {key} - +"),
             Kind::Json => format!("JSON.GET {key}"),
             Kind::Bloom => format!("BF.CARD {key}"),
             Kind::Cuckoo => format!("CF.COUNT {key} item"),
@@ -179,6 +184,9 @@ impl Kind {
             Kind::Stream => {
                 let entry = |item: &Item| format!("1{}-0 field {}", item.id(), item.text);
                 items.iter().map(entry).collect::<Vec<_>>().join(" ")
+            }
+            Kind::TimeSeries => {
+                items.iter().map(|it| format!("1{0} 1{0}", it.id())).collect::<Vec<_>>().join(" ")
             }
             Kind::Json if items.is_empty() => "[]".into(),
             Kind::Json => format!("[\"{}\"]", texts.join("\",\"")),

@@ -4,7 +4,7 @@
 //! leave FLUSHALL allowed.
 
 const NAMES: &str = "\
-    @array @graph @timeseries @vectorset arcount ardel ardelrange arget argetrange argrep arinfo \
+    @array @graph @vectorset arcount ardel ardelrange arget argetrange argrep arinfo \
     arinsert arlastitems arlen armget armset arnext arop arring arscan arseek arset bf.load \
     cf.compact client|import-source clusterscan cluster|cancelslotmigrations cluster|flushslot \
     cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|syncslots ft._debug \
@@ -13,7 +13,7 @@ const NAMES: &str = "\
     vlinks vrandmember vrange vrem vsetattr vsim";
 
 /// Modules of which no command exists here.
-const PREFIXES: &str = "_ft. ai. graph. redisgears_2. rg. search. timeseries. ts.";
+const PREFIXES: &str = "_ft. ai. graph. redisgears_2. rg. search. timeseries.";
 
 /// Whether a command, `command|subcommand` or `@category` is one of them.
 pub(super) fn is_absent(name: &[u8]) -> bool {

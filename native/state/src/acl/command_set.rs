@@ -36,6 +36,7 @@ pub const CATEGORIES: &[&str] = &[
     "topk",
     "tdigest",
     "search",
+    "timeseries",
 ];
 
 /// A set of commands and subcommands, by [`CommandEntry::index`].

@@ -107,7 +107,7 @@ impl Selector {
         Ok(())
     }
 
-    fn allows_key(&self, name: &[u8], access: Access) -> bool {
+    pub(super) fn allows_key(&self, name: &[u8], access: Access) -> bool {
         let allows = |key: &KeyPattern| {
             key.access.covers(access) && (*key.glob == *b"*" || pattern::matches(&key.glob, name))
         };

@@ -211,6 +211,20 @@ impl User {
         })
     }
 
+    /// Whether one selector allows the command, and also reading or else writing a further key.
+    pub fn allows_further_key(
+        &self,
+        (entry, args): (&CommandEntry, Args<'_>),
+        scope: DatabaseScope,
+        key: &[u8],
+        write: bool,
+    ) -> bool {
+        self.selectors().any(|selector| {
+            selector.allows_key(key, Access { read: !write, write })
+                && selector.check(entry, args, scope, &mut None).is_ok()
+        })
+    }
+
     /// For a command that finds its own keys: returns a predicate for the databases and keys that
     /// are readable under a selector that also allows the command.
     pub fn key_filter<'u>(

@@ -1,4 +1,4 @@
-//! Layer 1: types and helpers that depend on nothing else in this crate.
+//! Types and helpers that depend on nothing else in this crate.
 
 pub mod clock;
 pub mod codec;

@@ -209,6 +209,7 @@ impl Paged for List {
             growing: 0,
             paged: directory.paged_bytes(),
             slices,
+            grows_slowly: false,
         }
     }
 

@@ -84,6 +84,34 @@ fn parse_out_of_range(text: &[u8]) -> Option<f64> {
     Some(if negative { -magnitude } else { magnitude })
 }
 
+/// The shortest digits of a double as RedisTimeSeries writes them: plainly from 1 up to 2^52, and
+/// otherwise with an exponent, as in `1E-1`.
+pub fn format_scientific(number: f64, out: &mut Vec<u8>) {
+    const MAX_PLAIN: f64 = (1u64 << 52) as f64;
+    let size = number.abs();
+    if size == 0.0 || (1.0..MAX_PLAIN).contains(&size) {
+        let mut buffer = ryu::Buffer::new();
+        let text = buffer.format_finite(number);
+        out.extend_from_slice(text.strip_suffix(".0").unwrap_or(text).as_bytes());
+    } else if number.is_nan() {
+        out.extend_from_slice(b"NaN");
+    } else if number.is_infinite() {
+        out.extend_from_slice(if number > 0.0 { b"Infinity" } else { b"-Infinity" });
+    } else {
+        let start = out.len();
+        std::io::Write::write_fmt(out, format_args!("{number:E}")).expect("a vector takes all");
+        // A larger integer is plain too if its shortest digits reach to its end.
+        let digits = out[start..].iter().filter(|byte| byte.is_ascii_digit()).count();
+        if matches!(
+            (&out[start..], digits),
+            ([.., b'E', b'1', b'5'], 18) | ([.., b'E', b'1', b'6'], 19)
+        ) {
+            let plain: Vec<u8> = out.drain(start..).take_while(|byte| *byte != b'E').collect();
+            out.extend(plain.into_iter().filter(|byte| *byte != b'.'));
+        }
+    }
+}
+
 /// A double with 17 significant digits, as C's `%.17g` prints it.
 pub fn format_17(number: f64) -> String {
     format_general::<17>(number)

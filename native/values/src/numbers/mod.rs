@@ -9,7 +9,7 @@ mod integer;
 mod natural;
 mod spelling;
 
-pub use double::{format_17, format_general, parse_f64, parse_strtod};
+pub use double::{format_17, format_general, format_scientific, parse_f64, parse_strtod};
 pub use extended::Extended;
 pub use fixed::format_fixed;
 pub use integer::{parse_i64, parse_strtoul};

@@ -45,6 +45,7 @@ use groups::Groups;
 pub use id::{Id, Text};
 pub use idempotence::{Idempotence, Producer, Retention};
 pub use paged::Order;
+pub(crate) use runs::Ordered;
 pub use runs::Runs;
 pub use trim::{Bound, Plan, Trim};
 pub use view::View;

@@ -79,7 +79,7 @@ impl View<'_> {
         mut read: impl FnMut(Entry<'_>) -> R,
     ) -> Result<Option<R>, PageFault> {
         let mut result = None;
-        self.visit((id, id), Order::Ascending, pages, |entry| {
+        self.visit::<PageFault>((id, id), Order::Ascending, pages, |entry| {
             result = Some(read(entry));
             Ok(ControlFlow::Break(()))
         })?;
@@ -280,6 +280,7 @@ impl Paged for Stream {
             growing,
             paged: self.paged.bytes + self.groups.paged_bytes() as u64,
             slices: self.paged.slices,
+            grows_slowly: false,
         }
     }
 

@@ -57,7 +57,7 @@ struct Members {
 /// A value, ready to be written.
 pub(super) struct Built {
     pub(super) kind: Kind,
-    flags: u8,
+    pub(super) flags: u8,
     pub(super) image: Vec<u8>,
     /// Expiry time of the last field, for a hash whose fields all expire; otherwise 0.
     last_expiry: u64,

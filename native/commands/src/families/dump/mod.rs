@@ -17,6 +17,7 @@ use ferric_engine::{Entry, Image, Key, Meta, PageReader};
 use ferric_values::list::{End, List};
 use ferric_values::page::NoPages;
 use ferric_values::stream::Stream;
+use ferric_values::time_series::Series;
 use ferric_values::{Kind, StoredValue, keyed, wire};
 
 use crate::context::{Args, Context};
@@ -107,6 +108,13 @@ pub fn payload_of<C: ?Sized>(
     let (lookup, now_ms) = (Lookup::new(ctx), ctx.expiry_clock_ms());
     let found = lookup.view_paged(ctx.access, key, |entry, pages| {
         let Some(entry) = entry else { return Ok(None) };
+        if entry.meta.kind == Kind::TimeSeries as u8 {
+            let series = Series::of(entry)?;
+            let bytes = modules::time_series::max_payload_bytes(&series);
+            lookup.bound(bytes, MAX_BYTES)?;
+            charge_payload(bytes, 0)?;
+            return Ok(Some((entry.meta, Contents::Payload(write::time_series(&series, pages)?))));
+        }
         if let Some(bytes) = paged_bytes(&entry) {
             if bytes > MIN_LIMIT {
                 lookup.limit_reply(pages, || bytes)?;

@@ -1,9 +1,10 @@
 //! Payloads of the Redis Stack module types that this store supports.
 //!
 //! The formats are documented by the modules' source code: RedisBloom, RedisJSON, and valkey-json,
-//! which writes RedisJSON's versions 0 and 3.
+//! which writes RedisJSON's versions 0 and 3. That of time series follows observed payloads.
 
 mod json;
+pub(super) mod time_series;
 mod write;
 
 use ferric_engine::{Entry, Meta};
@@ -43,13 +44,14 @@ const TOP_K_COUNT: usize = 16;
 type Build = fn(u16, &mut Data<'_>) -> Result<Built, Error>;
 
 /// The builder for each module type.
-const TYPES: [(&str, Build); 6] = [
+const TYPES: [(&str, Build); 7] = [
     ("MBbloom--", bloom),
     ("MBbloomCF", cuckoo),
     ("CMSk-TYPE", count_min),
     ("TopK-TYPE", top_k),
     ("TDIS-TYPE", t_digest),
     ("ReJSON-RL", json::build),
+    ("TSDB-TYPE", time_series::build),
 ];
 
 /// Whether RESTORE supports this module type.
@@ -73,7 +75,9 @@ pub(super) fn build(value: payload::Value<'_>) -> Result<Built, Error> {
 /// unless the payload is of a supported module type.
 pub fn comparable(payload: &[u8]) -> Option<Vec<u8>> {
     let Built { kind, image, .. } = build(payload::open(payload)?).ok()?;
-    if kind == Kind::TDigest {
+    if kind == Kind::TimeSeries {
+        return time_series::comparable(&image);
+    } else if kind == Kind::TDigest {
         // Its centroids depend on when it was compressed, which even a read can cause.
         let digest = TDigest::decode(&image).ok()?;
         let sum: f64 = digest.centroids().iter().map(|node| node.mean * node.weight as f64).sum();

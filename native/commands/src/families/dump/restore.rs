@@ -2,13 +2,15 @@
 
 use ferric_engine::Use;
 use ferric_rdb::payload;
-use ferric_values::ValueChange;
 use ferric_values::pattern::is_option;
+use ferric_values::time_series::Series;
+use ferric_values::{Collection, Kind, ValueChange};
 
 use super::build::Builder;
 use super::{MAX_BYTES, modules};
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
+use crate::families::time_series;
 use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::notifications::Class;
 use crate::stored::commit;
@@ -106,6 +108,9 @@ pub(super) fn restore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         value.read(&mut builder).and_then(|()| builder.finish())
     };
     let value = built.map_err(|_| Fault::error(BAD_FORMAT))?;
+    if value.kind == Kind::TimeSeries && ctx.caller.has_groups() {
+        time_series::check_slots(&Series::decode(&value.image)?, key.bytes)?;
+    }
 
     ctx.access.forget_clock();
     let mut locked = ctx.access.acquire(&key)?;

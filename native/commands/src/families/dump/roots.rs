@@ -44,7 +44,7 @@ fn write_hash(
     writer: &mut Writer,
     entry: Entry<'_>,
     pages: &mut dyn PageSource,
-    Encoding { target, now_ms, .. }: Encoding,
+    Encoding { target, now_ms, .. }: Encoding<'_>,
 ) -> Outcome {
     let earliest =
         earliest_expiry(entry, pages, now_ms)?.filter(|_| target.holds(Loss::FieldExpiry));

@@ -6,9 +6,11 @@ use ferric_engine::{Entry, PageSource};
 use ferric_values::hash::Hash;
 use ferric_values::keyed::in_parts;
 use ferric_values::stream::Stream;
+use ferric_values::time_series::Series;
 use ferric_values::{Kind, StoredValue};
 use smallvec::SmallVec;
 
+use super::modules::time_series::needs_nan;
 use crate::fault::Fault;
 
 /// A kind of server.
@@ -78,7 +80,7 @@ pub enum StreamWidth {
 pub struct Target {
     /// The kind of server.
     pub flavor: Flavor,
-    /// The server has RedisJSON and RedisBloom, or valkey-json.
+    /// The server has the modules of Redis Stack, or valkey-json.
     pub has_modules: bool,
     /// `None` for the flavor's usual one.
     pub width: Option<StreamWidth>,
@@ -95,6 +97,15 @@ pub enum Loss {
     Producers,
     /// Pending entries that XNACK has released. They go to a consumer called `nobody`.
     Released,
+    /// A time series with NaN, or with a rule that counts it.
+    NotANumber,
+}
+
+impl Loss {
+    /// Whether nothing of the key is left.
+    pub fn is_whole_key(self) -> bool {
+        matches!(self, Loss::Value(_) | Loss::NotANumber)
+    }
 }
 
 impl fmt::Display for Loss {
@@ -106,6 +117,8 @@ impl fmt::Display for Loss {
             Loss::Value(Kind::CountMin) => "count-min sketches",
             Loss::Value(Kind::TopK) => "Top-K sketches",
             Loss::Value(Kind::TDigest) => "t-digests",
+            Loss::Value(Kind::TimeSeries) => "time series",
+            Loss::NotANumber => "time series with NaN, or with rules that count it",
             Loss::Value(kind) => kind.name(),
             Loss::FieldExpiry => "expiry times of hash fields",
             Loss::Producers => "idempotent producers of streams",
@@ -134,11 +147,18 @@ impl Target {
             Loss::Value(Kind::Json) => self.has_modules,
             // valkey-bloom has only Bloom filters, and they use other hash functions.
             Loss::Value(
-                Kind::Bloom | Kind::Cuckoo | Kind::CountMin | Kind::TopK | Kind::TDigest,
+                Kind::Bloom
+                | Kind::Cuckoo
+                | Kind::CountMin
+                | Kind::TopK
+                | Kind::TDigest
+                | Kind::TimeSeries,
             ) => self.has_modules && self.flavor != Flavor::Valkey,
             Loss::Value(_) => true,
             Loss::FieldExpiry => self.flavor != Flavor::Redis7,
-            Loss::Producers | Loss::Released => matches!(self.flavor, Flavor::Any | Flavor::Redis8),
+            Loss::Producers | Loss::Released | Loss::NotANumber => {
+                matches!(self.flavor, Flavor::Any | Flavor::Redis8)
+            }
         }
     }
 
@@ -158,6 +178,9 @@ impl Target {
             losses.push(Loss::Value(kind));
         } else if kind == Kind::Hash && !self.holds(Loss::FieldExpiry) {
             losses.extend(earliest_expiry(entry, pages, now_ms)?.map(|_| Loss::FieldExpiry));
+        } else if kind == Kind::TimeSeries && !self.holds(Loss::NotANumber) {
+            let needs_nan = needs_nan(&*Series::of(entry)?, pages)?;
+            losses.extend(needs_nan.then_some(Loss::NotANumber));
         } else if kind == Kind::Stream && !self.holds(Loss::Producers) {
             let stream = StoredValue::<Stream>::of(entry)?.view.to_stream()?;
             let has_released = stream.groups().any(|(_, group)| group.released_count() > 0);

@@ -15,6 +15,7 @@ use ferric_values::set::{self, Member, Set};
 use ferric_values::sorted::{self, SortedSet};
 use ferric_values::stream::Stream;
 use ferric_values::thresholds::Thresholds;
+use ferric_values::time_series::Series;
 use ferric_values::{Kind, StoredValue, keyed};
 
 use super::target::{Flavor, Loss, Target};
@@ -23,13 +24,15 @@ use crate::fault::{Fault, Outcome};
 
 /// How values are written.
 #[derive(Clone, Copy)]
-pub struct Encoding {
+pub struct Encoding<'k> {
     /// The server that will read the values.
     pub target: Target,
     /// The size of list nodes.
     pub list_node: NodeSize,
     /// Fields that have expired by this time are left out.
     pub now_ms: u64,
+    /// The value's key, if it goes into a file. Only there does a time series keep its rules.
+    pub key_in_file: Option<&'k [u8]>,
 }
 
 /// The payload of a value, given its image.
@@ -41,7 +44,7 @@ pub(super) fn payload(
 ) -> Result<Vec<u8>, Fault> {
     let (mut writer, list_node) = (Writer::default(), NodeSize::of(thresholds.list_max_size.get()));
     let entry = Entry { meta, value: image, object: None, idle_seconds: 0 };
-    let encoding = Encoding { target: Target::UNKNOWN, list_node, now_ms };
+    let encoding = Encoding { target: Target::UNKNOWN, list_node, now_ms, key_in_file: None };
     write_value(&mut writer, entry, &mut NoPages, encoding)?;
     Ok(payload::seal(writer))
 }
@@ -54,9 +57,9 @@ pub fn write_value(
     writer: &mut Writer,
     entry: Entry<'_>,
     pages: &mut dyn PageSource,
-    encoding: Encoding,
+    encoding: Encoding<'_>,
 ) -> Outcome {
-    let Encoding { target, list_node, now_ms } = encoding;
+    let Encoding { target, list_node, now_ms, key_in_file } = encoding;
     let (kind, flags) = (Kind::of(entry.meta.kind).ok_or(Malformed)?, entry.meta.flags);
     match kind {
         _ if !target.holds(Loss::Value(kind)) => {}
@@ -89,6 +92,9 @@ pub fn write_value(
             let stream = StoredValue::<Stream>::of(entry)?.view.to_stream()?;
             stream::write(writer, &stream, pages, target)?;
         }
+        Kind::TimeSeries => {
+            modules::time_series::write(writer, &*Series::of(entry)?, key_in_file, pages)?;
+        }
         Kind::Json | Kind::Bloom | Kind::Cuckoo | Kind::CountMin | Kind::TopK | Kind::TDigest => {
             modules::write(writer, kind, entry)?;
         }
@@ -107,7 +113,7 @@ pub(super) fn root(
         &mut writer,
         entry,
         pages,
-        Encoding { target: Target::UNKNOWN, list_node, now_ms },
+        Encoding { target: Target::UNKNOWN, list_node, now_ms, key_in_file: None },
     )?;
     Ok(payload::seal(writer))
 }
@@ -116,6 +122,13 @@ pub(super) fn root(
 pub(super) fn stream(stream: &Stream, pages: &mut dyn PageSource) -> Result<Vec<u8>, Fault> {
     let mut writer = Writer::default();
     stream::write(&mut writer, stream, pages, Target::UNKNOWN)?;
+    Ok(payload::seal(writer))
+}
+
+/// The payload of a time series.
+pub(super) fn time_series(series: &Series, pages: &mut dyn PageSource) -> Result<Vec<u8>, Fault> {
+    let mut writer = Writer::default();
+    modules::time_series::write(&mut writer, series, None, pages)?;
     Ok(payload::seal(writer))
 }
 

@@ -2,7 +2,8 @@
 
 use ferric_engine::Source;
 use ferric_values::pattern::is_option;
-use ferric_values::{Kind, string};
+use ferric_values::time_series::{Series, is_linked};
+use ferric_values::{Collection, Kind, string};
 
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
@@ -28,7 +29,12 @@ pub fn copy(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     lookup.note_use(&mut locked, &source)?;
     let meta = value_info.meta;
     locked.share_pages(&source, &target)?;
-    if !locked.share(&source, &target, meta, Source::Kept)? {
+    if is_linked(meta) {
+        let entry = locked.peek(&source)?.ok_or(Fault::Rerun(Rerun::Cold))?;
+        lookup.copy_value(entry.image_len(), 2)?;
+        let copy = Series::of(entry)?.unlinked();
+        locked.put(&target, copy.meta(meta), &copy.encode())?;
+    } else if !locked.share(&source, &target, meta, Source::Kept)? {
         let entry = locked.peek(&source)?.ok_or(Fault::Rerun(Rerun::Cold))?;
         lookup.copy_value(entry.image_len(), 2)?;
         let (mut meta, value) = entry.record();

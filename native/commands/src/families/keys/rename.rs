@@ -3,9 +3,11 @@
 use ferric_engine::{Key, Locked, Object, Op, Source};
 use ferric_values::pattern::is_option;
 use ferric_values::registry;
+use ferric_values::time_series::is_linked;
 
 use super::copy::parse_database;
 use crate::context::{Args, Context};
+use crate::families::time_series;
 use crate::fault::{Fault, Outcome};
 use crate::field_expiry::FieldExpiry;
 use crate::idle_times::IdleTimes;
@@ -19,19 +21,28 @@ pub fn rename(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 fn rename_over(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    rename_key(ctx, args, true)?;
+    ctx.reply.ok();
+    Ok(())
+}
+
+/// Returns whether the key has been renamed.
+fn rename_key(ctx: &mut Context<'_, '_>, args: Args<'_>, replaces: bool) -> Result<bool, Fault> {
     let (source, target) = (ctx.key(args[1]), ctx.key(args[2]));
     let lookup = Lookup::new(ctx);
     let mut locked = ctx.access.acquire_all([&source, &target])?;
-    if locked.value_info(&source)?.is_none() {
-        return Err(NO_SUCH_KEY);
+    let meta = locked.value_info(&source)?.ok_or(NO_SUCH_KEY)?.meta;
+    if source.bytes == target.bytes || !replaces && locked.exists(&target)? {
+        return Ok(false);
     }
-    ctx.reply.ok();
-    if source.bytes == target.bytes {
-        return Ok(());
+    if is_linked(meta) {
+        drop(locked);
+        time_series::rename(ctx, source, target, replaces)?;
+    } else {
+        relocate(ctx.field_expiry, ctx.caller.idle_times(), &lookup, &mut locked, source, target)?;
     }
-    relocate(ctx.field_expiry, ctx.caller.idle_times(), &lookup, &mut locked, source, target)?;
     note(ctx.events, [("rename_from", &source), ("rename_to", &target)]);
-    Ok(())
+    Ok(true)
 }
 
 /// `RENAMENX key newkey`
@@ -40,20 +51,8 @@ pub fn renamenx(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 fn rename_unless_taken(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let (source, target) = (ctx.key(args[1]), ctx.key(args[2]));
-    let lookup = Lookup::new(ctx);
-    let mut locked = ctx.access.acquire_all([&source, &target])?;
-    if locked.value_info(&source)?.is_none() {
-        return Err(NO_SUCH_KEY);
-    }
-    // This covers a key that is to be renamed to itself.
-    if locked.exists(&target)? {
-        ctx.reply.integer(0);
-        return Ok(());
-    }
-    ctx.reply.integer(1);
-    relocate(ctx.field_expiry, ctx.caller.idle_times(), &lookup, &mut locked, source, target)?;
-    note(ctx.events, [("rename_from", &source), ("rename_to", &target)]);
+    let is_renamed = rename_key(ctx, args, false)?;
+    ctx.reply.integer(is_renamed.into());
     Ok(())
 }
 

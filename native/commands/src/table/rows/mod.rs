@@ -16,6 +16,7 @@ mod pubsub;
 mod scripting;
 mod search;
 mod server;
+mod time_series;
 mod transactions;
 
 use super::Command;
@@ -28,6 +29,7 @@ pub(super) const FAMILIES: &[&[Command]] = &[
     once::COMMANDS,
     feed::COMMANDS,
     search::COMMANDS,
+    time_series::COMMANDS,
     acknowledge::COMMANDS,
     pubsub::COMMANDS,
     scripting::COMMANDS,

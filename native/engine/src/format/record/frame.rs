@@ -28,6 +28,8 @@ const FLAG_TIMED: u32 = 8;
 const FLAG_FORMAT_5: u32 = 16;
 /// The same for format 6. Set together with [`FLAG_FORMAT_5`].
 const FLAG_FORMAT_6: u32 = 32;
+/// The same for format 7. Set together with both.
+const FLAG_FORMAT_7: u32 = 64;
 /// First bit of the time in the flags: seconds, modulo 2^24.
 const TIME_SHIFT: u32 = 8;
 
@@ -102,12 +104,15 @@ impl Frame {
             Format::V4 => 0,
             Format::V5 => FLAG_FORMAT_5,
             Format::V6 => FLAG_FORMAT_5 | FLAG_FORMAT_6,
+            Format::V7 => FLAG_FORMAT_5 | FLAG_FORMAT_6 | FLAG_FORMAT_7,
         }
     }
 
     /// The format that `STORE` must have before this frame is stored.
     pub(crate) fn format(&self) -> Format {
-        if self.flags & FLAG_FORMAT_6 != 0 {
+        if self.flags & FLAG_FORMAT_7 != 0 {
+            Format::V7
+        } else if self.flags & FLAG_FORMAT_6 != 0 {
             Format::V6
         } else if self.flags & FLAG_FORMAT_5 != 0 {
             Format::V5
@@ -345,7 +350,9 @@ mod tests {
 
     #[test]
     fn the_flags_of_each_format_are_fixed() {
-        for (format, flags) in [(Format::V4, 0), (Format::V5, 16), (Format::V6, 48)] {
+        for (format, flags) in
+            [(Format::V4, 0), (Format::V5, 16), (Format::V6, 48), (Format::V7, 112)]
+        {
             assert_eq!(Frame::format_flags(format), flags);
             let frame = Frame { flags: Frame::flags_at(flags, u64::MAX), ..sample() };
             assert_eq!(frame.format(), format);

@@ -80,7 +80,8 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     let started = time::now();
     directory::check(options)?;
     let lock = directory::lock(options)?;
-    let format = options.replication.as_ref().map_or(Format::NEWEST, |it| it.format());
+    let writable = options.replication.as_ref().map_or(Format::NEWEST, |it| it.format());
+    let format = writable.before_use();
     let (manifest, version) = open_manifest(options, format)?;
     let stored_format = format.max(Format::of_version(version));
     options.codec.opening(manifest.hash_seed);
@@ -113,7 +114,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
 
     let tail_segment = resume.tail.segment;
     let log = Log::new(segments, resume.tail, resume.mark, &options.log_settings(), deferred_free);
-    log.format.raise(format, stored_format);
+    log.format.raise(writable, stored_format);
     resume.full.iter().for_each(|&(number, end)| log.segment_full(number, end));
     let log = Arc::new(log);
     let SharedEnd { log_end, uncommitted } = match &options.replication {

@@ -173,7 +173,7 @@ impl Access<'_> {
             Arrangement::leading_to(&before, &table).ok_or(ApplyError::TooManySpaces)?;
         let arranging = Arranging::entered(&plan, ids, table);
         locked.shards.iter().for_each(|(_, shard)| shard.view.begin_batch(0));
-        locked.announce(&arranging);
+        locked.announce_arrangement(&arranging);
         locked.empty_spaces(&arranging, address);
         locked.end_arranging(&arranging, address);
         locked.shards.iter().for_each(|(_, shard)| shard.view.end_batch());

@@ -1,7 +1,9 @@
 //! Reporting a batch's changes to the observer.
 
 use super::{Access, Key, Locked};
-use crate::format::meta::{Change, End};
+use crate::format::error::WriteError;
+use crate::format::meta::{Change, End, Meta};
+use crate::format::version::FIRST_KIND_OF_FORMAT_7;
 use crate::store::observer::Changed;
 
 impl Access<'_> {
@@ -36,6 +38,21 @@ impl Access<'_> {
         if space <= self.core.reserved_space() {
             self.core.expiry.observer().replicated(space, key);
         }
+    }
+
+    /// Call before a key is given a whole value. The key's shard is locked.
+    #[inline(always)]
+    pub(super) fn admit_value(&self, key: &Key<'_>, meta: Meta) -> Result<(), WriteError> {
+        if meta.kind < FIRST_KIND_OF_FORMAT_7 { Ok(()) } else { self.admit_newer_value(key) }
+    }
+
+    #[inline(never)]
+    fn admit_newer_value(&self, key: &Key<'_>) -> Result<(), WriteError> {
+        if !self.core.log.format.use_newest_types() {
+            return Err(WriteError::Unfinalized);
+        }
+        self.core.expiry.observer().announced(key.space, key.bytes);
+        Ok(())
     }
 
     /// Reports a change of a key to the observer. The key's shard is locked.
@@ -80,6 +97,11 @@ impl Access<'_> {
 }
 
 impl Locked<'_, '_> {
+    /// Calls [`crate::Observer::announced`], before a delta that matters as much as a new value.
+    pub fn announce(&self, key: &Key<'_>) {
+        self.access.core.expiry.observer().announced(key.space, key.bytes);
+    }
+
     /// Reports the key as changed although nothing is written. The last thing a command does.
     pub fn claim_change(&mut self, key: &Key<'_>) {
         match &mut self.access.transaction {

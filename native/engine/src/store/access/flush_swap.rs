@@ -177,7 +177,7 @@ impl Locked<'_, '_> {
     }
 
     /// Notifies the observer of the arrangement.
-    pub(super) fn announce(&self, arranging: &Arranging<'_>) {
+    pub(super) fn announce_arrangement(&self, arranging: &Arranging<'_>) {
         let core = self.access.core;
         let after: Vec<Option<u16>> = arranging
             .plan

@@ -203,6 +203,7 @@ impl Locked<'_, '_> {
         let mut followers: HashMap<usize, usize> = HashMap::default();
         for (at, (op, origin)) in ops.iter().zip(origins).enumerate() {
             let (Op::Patch { key, meta, delta }, Some(origin)) = (*op, *origin) else { continue };
+            self.access.admit_value(&key, meta)?;
             let replacement = places
                 .get(&name(&origin))
                 .copied()

@@ -46,6 +46,7 @@ impl Locked<'_, '_> {
         meta: Meta,
         becomes: Source,
     ) -> Result<bool, WriteError> {
+        self.access.admit_value(target, meta)?;
         if self.access.is_in_transaction() {
             return self.buffer_share(source, target, meta, becomes);
         }

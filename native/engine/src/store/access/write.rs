@@ -110,6 +110,7 @@ impl Locked<'_, '_> {
     #[inline(never)]
     fn put_one(&mut self, key: &Key<'_>, meta: Meta, value: &[u8]) -> Result<(), WriteError> {
         check_sizes(key.bytes, value.len())?;
+        self.access.admit_value(key, meta)?;
         self.begin_write(|| Some(key.space))?;
         let (access, shard) = self.parts(key);
         let (core, old) = (access.core, access.find_inline(shard, key, Part::Name)?);
@@ -322,7 +323,7 @@ impl Locked<'_, '_> {
             self.shards.iter().for_each(|(_, shard)| shard.view.begin_batch(from));
         }
         if let Some(arranging) = arranging {
-            self.announce(arranging);
+            self.announce_arrangement(arranging);
             self.empty_spaces(arranging, addresses[0]);
         }
         let of_ops = &addresses[addresses.len() - effective.len()..];
@@ -356,7 +357,10 @@ impl Locked<'_, '_> {
         for (number, op) in ops.iter().enumerate() {
             let key = op.key();
             match op {
-                Op::Put { value, .. } => check_sizes(key.bytes, value.len())?,
+                Op::Put { meta, value, .. } => {
+                    check_sizes(key.bytes, value.len())?;
+                    self.access.admit_value(key, *meta)?;
+                }
                 Op::Patch { delta, .. } => {
                     check_sizes(key.bytes, delta.len() + LEAD_LEN)?;
                     // A batch with `updates` has each key once, and may be too long to search.

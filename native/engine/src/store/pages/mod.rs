@@ -62,6 +62,8 @@ use crate::store::core::Core;
 /// size of a record in its size class.
 const MIN_PAGE: u64 = 12 << 10;
 const MAX_PAGE: u64 = 192 << 10;
+/// The minimum for a value that [grows slowly](Footprint::grows_slowly).
+const MIN_SHORT_PAGE: u64 = 3 << 10;
 /// Pages grow with their value, which has about this many until they reach the maximum length.
 const PAGES_PER_VALUE: u64 = 64;
 /// A page is at most the memory budget divided by this, unless it has the minimum length.
@@ -248,9 +250,16 @@ impl Core {
             return len;
         }
         let wanted = (of.paged + of.resident as u64) / PAGES_PER_VALUE;
+        let min = self.min_page_len(of);
         let wanted =
-            wanted.min(self.residency.memory().max() / PAGES_PER_BUDGET).clamp(MIN_PAGE, MAX_PAGE);
-        (MIN_PAGE << (wanted / MIN_PAGE).ilog2()) as usize
+            wanted.min(self.residency.memory().max() / PAGES_PER_BUDGET).clamp(min, MAX_PAGE);
+        (min << (wanted / min).ilog2()) as usize
+    }
+
+    #[inline]
+    fn min_page_len(&self, of: &Footprint) -> u64 {
+        let is_short = of.grows_slowly && (of.family != 0 || self.has_room_for_family());
+        if is_short { MIN_SHORT_PAGE } else { MIN_PAGE }
     }
 
     /// Whether a root holds so much that some of it belongs in a page.
@@ -260,11 +269,11 @@ impl Core {
         let fixed = self.collections.codec().fixed_page_len();
         let growing = if fixed.is_some() { 0 } else { footprint.growing };
         let resident = (footprint.resident - growing) as u64;
-        if resident < fixed.map_or(MIN_PAGE, |len| len as u64) || self.log.format.get() < Format::V5
-        {
+        let min = fixed.map_or_else(|| self.min_page_len(&footprint), |len| len as u64);
+        if resident < min || self.log.format.get() < Format::V5 {
             return false;
         }
-        let is_wanted = fixed.is_some() || footprint.family != 0
+        let is_wanted = fixed.is_some() || footprint.family != 0 || footprint.grows_slowly
             || resident >= (self.residency.memory().max() / RESIDENT_PART).min(MAX_RESIDENT)
             // Many values of medium size must not push each other out of memory.
             || self.collections.objects().heap.used() > self.collections.objects().limit() / 2;

@@ -163,9 +163,14 @@ impl Core {
 
     #[inline]
     fn min_converted(&self) -> u64 {
+        if self.has_room_for_family() { MIN_CONVERTED } else { MIN_LARGE }
+    }
+
+    /// Whether a small value may get its first pages.
+    #[inline]
+    pub(super) fn has_room_for_family(&self) -> bool {
         let families = self.collections.pages().families.load(Ordering::Relaxed);
-        let has_room = families < self.residency.memory().max() / BUDGET_PER_FAMILY;
-        if has_room { MIN_CONVERTED } else { MIN_LARGE }
+        families < self.residency.memory().max() / BUDGET_PER_FAMILY
     }
 
     /// Whether a value without pages should get some. One that fits in memory is faster without.

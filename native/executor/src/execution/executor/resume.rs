@@ -1,6 +1,7 @@
 //! Resumes a command that was blocked on a key.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::Args;
 use ferric_commands::context::TimeoutReply;
@@ -47,6 +48,10 @@ impl Batch<'_> {
                 // The reply has to be stored, and another attempt may have stored one meanwhile.
                 WakeReason::Timeout if waiter.command.entry.is(Trait::Wraps) => {
                     self.session.running.once.has_timed_out = true;
+                    self.session.resume(Some(Arc::clone(&waiter)));
+                }
+                WakeReason::Timeout if waiter.timeout_reply == TimeoutReply::Rerun => {
+                    waiter.has_timed_out.store(true, Relaxed);
                     self.session.resume(Some(Arc::clone(&waiter)));
                 }
                 // Only the leader can count replicas.
@@ -135,7 +140,7 @@ impl Batch<'_> {
                 self.reply.bulk(waiter.command.args()[1]);
                 self.reply.array(0);
             }
-            TimeoutReply::Nil => self.reply.null_array(),
+            TimeoutReply::Nil | TimeoutReply::Rerun => self.reply.null_array(),
         }
     }
 

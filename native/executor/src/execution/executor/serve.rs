@@ -107,10 +107,11 @@ impl Batch<'_> {
                 }
                 Served::StillBlocked => keys.extend(waiter.release()),
             }
-            // An empty list or sorted set is deleted, which ends the loop. A stream serves all its
-            // waiters.
+            // An empty list or sorted set is deleted, which ends the loop. A stream or a time
+            // series serves all its waiters.
             next = Some(ready.after(&waiter)).filter(|it| {
-                waiter.kind == Kind::Stream || !matches!(self.kind_of(it.db, &it.key), Ok(None))
+                matches!(waiter.kind, Kind::Stream | Kind::TimeSeries)
+                    || !matches!(self.kind_of(it.db, &it.key), Ok(None))
             });
         }
     }

@@ -416,6 +416,12 @@ impl Answer {
     }
 }
 
+/// The contents of a reply that is a bulk string.
+pub fn bulk_in(reply: &[u8]) -> Option<&[u8]> {
+    let rest = reply.strip_prefix(b"$")?;
+    rest[rest.iter().position(|byte| *byte == b'\n')? + 1..].strip_suffix(b"\r\n")
+}
+
 /// Splits an array, such as the reply to an EXEC, into its elements.
 pub fn replies_in(exec_reply: &[u8]) -> impl Iterator<Item = &[u8]> {
     each_reply(memchr::memchr(b'\n', exec_reply).map_or(exec_reply, |at| &exec_reply[at + 1..]))

@@ -86,6 +86,26 @@ impl Server {
             })
     }
 
+    /// See [`ferric_commands::Caller::may_use_key`].
+    pub(crate) fn may_use_key(
+        &self,
+        session: &Session,
+        args: Args<'_>,
+        key: &[u8],
+        writes: bool,
+    ) -> bool {
+        let account = session.account();
+        let allows = |entry| {
+            let scope = self.database_scope(session);
+            account.user().allows_further_key((entry, args), scope, key, writes)
+        };
+        let is_allowed = account.is_unrestricted() || named_by(args).is_some_and(allows);
+        if !is_allowed {
+            self.acl().note("key", CallOrigin::Top, key, account.name(), session.client());
+        }
+        is_allowed
+    }
+
     /// Whether clients' writes are refused. A cluster's follower leaves that to its leader, which
     /// may know of a takeover sooner.
     #[inline]

@@ -6,6 +6,7 @@
 use std::fmt::Write;
 use std::ops::ControlFlow;
 
+use ferric_commands::families::time_series;
 use ferric_commands::stored::{Lookup, paged_bytes};
 use ferric_engine::{Entry, Keep, Key, PageSource};
 use ferric_values::hash::Hash;
@@ -16,6 +17,7 @@ use ferric_values::page::NoPages;
 use ferric_values::set::Set;
 use ferric_values::sorted::SortedSet;
 use ferric_values::stream::{Id, Order, Stream};
+use ferric_values::time_series::Series;
 use ferric_values::{Kind, StoredValue};
 use sha1::{Digest as _, Sha1};
 
@@ -224,6 +226,9 @@ fn contents(
             })?
         }
         Some(Kind::Stream) => stream(entry, pages, digest)?,
+        Some(Kind::TimeSeries) => {
+            time_series::describe(&*Series::of(entry)?, pages, &mut |bytes| digest.mix(bytes))?;
+        }
         // Other types are hashed by their image.
         _ => digest.mix(image),
     }

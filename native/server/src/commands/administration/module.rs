@@ -23,10 +23,11 @@ pub struct Module {
 }
 
 /// The modules that clients may rely on.
-pub const MODULES: [Module; 3] = [
+pub const MODULES: [Module; 4] = [
     Module { name: "bf", version: 20_600 },
     Module { name: "ReJSON", version: 20_600 },
     Module { name: "search", version: 21_005 },
+    Module { name: "timeseries", version: 11_202 },
 ];
 
 const HELP: &[&str] = &["LIST", "    List the built-in modules."];

@@ -123,7 +123,7 @@ impl Preparation {
         for (name, meta) in &keys {
             if space == engine.reserved_space() {
                 self.visit_reserved_key(server, name, *meta)?;
-            } else if meta.kind == Kind::Stream as u8 {
+            } else if matches!(Kind::of(meta.kind), Some(Kind::Stream | Kind::TimeSeries)) {
                 engine.erase_within(name)?;
             } else if has_field_expiry(*meta) && engine.removes_expired_data() {
                 has_expired_fields |= server.with_access(|access| {

@@ -356,3 +356,19 @@ pub(crate) fn finish_rewrites(fixture: &Fixture) {
         !fixture.server.node.rewrites.runs().is_running()
     });
 }
+
+/// The first value of a block is stored as it is.
+#[test]
+fn deleted_and_expired_samples_are_erased() {
+    let secret = f64::from_le_bytes(*b"secret!@");
+    let mut store = open();
+    store.write("CONFIG SET page-size 128");
+    for key in ["deleted", "expired"] {
+        store.write(&format!("TS.ADD {key} 0 {secret}"));
+        store
+            .write(&format!("TS.MADD {}", words(1..900, |n| format!("{key} {n} {}", n * n % 997))));
+    }
+    store.write(&format!("TS.ADD short 0 {secret} RETENTION 5; TS.MADD short 4 1 short 6 1"));
+    store.write("TS.DEL deleted 0 0; TS.ALTER expired RETENTION 890");
+    erase_and_check(&mut store);
+}

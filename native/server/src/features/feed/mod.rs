@@ -67,7 +67,7 @@ impl Feature for Feed {
     }
 
     fn memory(&self) -> FeatureMemory {
-        FeatureMemory { derived: 0, kept_for_readers: self.archived.bytes() as u64 }
+        FeatureMemory { derived: 0, kept: self.archived.bytes() as u64 }
     }
 
     fn observes_store(&self) -> bool {

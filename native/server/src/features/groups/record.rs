@@ -12,6 +12,7 @@ use ferric_values::string;
 use super::feed::note_activation;
 use crate::base::clock::steady_ms;
 use crate::features::feed::handovers;
+use crate::features::time_series;
 use crate::node::catalog::explain;
 use crate::node::context::Fault;
 use crate::node::groups::{change_routes, describe_group};
@@ -125,6 +126,9 @@ pub fn check_change(server: &Server, record: &Record, change: &Change) -> Result
     let is_plan = matches!(change, Change::Move(MoveChange::Plan(_)));
     if let Some(loss) = routes.loss().filter(|_| is_plan) {
         return Err(loss);
+    }
+    if is_plan && !record.is_sharded() && record.outgoing.is_none() {
+        time_series::check_rules_within_slots(server)?;
     }
     Err(match change {
         Change::Move(MoveChange::Plan(_) | MoveChange::Accept(_)) if is_migrating => {

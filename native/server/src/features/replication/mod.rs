@@ -51,6 +51,6 @@ impl Replication {
 
 impl Feature for Replication {
     fn memory(&self) -> FeatureMemory {
-        FeatureMemory { derived: 0, kept_for_readers: self.replicas.memory_bytes() }
+        FeatureMemory { derived: 0, kept: self.replicas.memory_bytes() }
     }
 }

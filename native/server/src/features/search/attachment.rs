@@ -45,7 +45,7 @@ impl Feature for Search {
     }
 
     fn memory(&self) -> FeatureMemory {
-        FeatureMemory { derived: self.memory.bytes(), kept_for_readers: 0 }
+        FeatureMemory { derived: self.memory.bytes(), kept: 0 }
     }
 
     fn merge(&self, server: &Server, parts: &CommandParts<'_>, out: &mut Vec<u8>) {

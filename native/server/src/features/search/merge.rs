@@ -21,7 +21,7 @@ use ferric_search::{
 use super::Search;
 use crate::node::features::CommandParts;
 use crate::node::forward::merge::{PartReply, note_partial_success};
-use crate::node::forward::round::replies_in;
+use crate::node::forward::round::{bulk_in, replies_in};
 use crate::node::server::Server;
 
 /// The time for the steps of an aggregation, after the groups have answered.
@@ -36,12 +36,6 @@ const IN_SOME_GROUPS: &[u8] =
 
 fn is_error(reply: &[u8], text: &str) -> bool {
     reply.trim_ascii_end().strip_prefix(b"-") == Some(text.as_bytes())
-}
-
-/// The contents of a bulk string.
-pub(super) fn contents(reply: &[u8]) -> Option<&[u8]> {
-    let rest = reply.strip_prefix(b"$")?;
-    rest[memchr::memchr(b'\n', rest)? + 1..].strip_suffix(b"\r\n")
 }
 
 /// Appends the merged reply, or the first error.
@@ -103,7 +97,7 @@ fn write(
     }
     if entry.command.name == "ft.tagvals" {
         let tags = parts.iter().flat_map(|part| replies_in(&part.reply));
-        let tags: BTreeSet<&[u8]> = tags.filter_map(contents).collect();
+        let tags: BTreeSet<&[u8]> = tags.filter_map(bulk_in).collect();
         out.set(tags.len());
         tags.iter().for_each(|tag| out.bulk(tag));
         return Ok(());
@@ -111,7 +105,7 @@ fn write(
     let (start, search) = (time::now(), Search::of(server));
     if entry.command.name == "ft.hybrid" {
         let [text, vector] = [0, 1].map(|at| {
-            let of_search = parts.iter().map(|part| contents(replies_in(&part.reply).nth(at)?));
+            let of_search = parts.iter().map(|part| bulk_in(replies_in(&part.reply).nth(at)?));
             of_search.collect::<Option<Vec<_>>>().ok_or(NOT_A_PART)
         });
         let (text, vector) = (text?, vector?);
@@ -124,10 +118,10 @@ fn write(
     }
     let has_cursor = parts.iter().any(|part| part.reply.starts_with(IN_ARRAY));
     let with_name = parts.iter().find(|part| part.reply.starts_with(WITH_NAME));
-    let name = with_name.and_then(|part| contents(replies_in(&part.reply).next()?));
+    let name = with_name.and_then(|part| bulk_in(replies_in(&part.reply).next()?));
     let parts = parts.iter().map(|PartReply { reply, .. }| {
         let is_array = reply.starts_with(IN_ARRAY) || reply.starts_with(WITH_NAME);
-        contents(if is_array { replies_in(reply).last()? } else { reply })
+        bulk_in(if is_array { replies_in(reply).last()? } else { reply })
     });
     let parts: Option<Vec<&[u8]>> = parts.collect();
     let parts = parts.ok_or(NOT_A_PART)?;

@@ -15,9 +15,9 @@ use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
 use super::cursors::slot_of_cursor;
-use super::merge::contents;
 use super::merged::{CLOSE, FETCH, PAGE, RELAYED, ROWS, SOURCES};
 use crate::node::forward::merge::{Errand, Next, PartReply, Relay};
+use crate::node::forward::round::bulk_in;
 use crate::node::forward::round::{encode, replies_in};
 
 const NOT_UPGRADED: &[u8] =
@@ -74,7 +74,7 @@ impl Relay for SearchRelay {
             Phase::Probing => Next::SendUnchanged,
             Phase::Opening => self.begin_merging(parts, merge),
             Phase::Merging => self.follow(reply),
-            Phase::Fetching(id) => match contents(reply) {
+            Phase::Fetching(id) => match bulk_in(reply) {
                 Some(page) => Next::Send(vec![self.errand(b"READ", id, &[PAGE.as_bytes(), page])]),
                 None => self.fail(reply),
             },

@@ -40,6 +40,7 @@ const VALUES: &[&str] = &[
     "CMS.INITBYDIM key 9 3",
     "TOPK.RESERVE key 3",
     "TDIGEST.CREATE key",
+    "TS.ADD key 1 1 LABELS a b",
 ];
 
 /// Runs a call in its own session, because the call may block or disconnect the client.

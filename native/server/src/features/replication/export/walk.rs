@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::Fault;
-use ferric_commands::families::dump::{Encoding, Flavor, Loss, write_value};
+use ferric_commands::families::dump::{Encoding, Flavor, write_value};
 use ferric_commands::slot::slot_of;
 use ferric_engine::{Entry, PageSource, ReadError, ReadOnlyStore, ScanError};
 use ferric_rdb::encode::Writer;
@@ -39,7 +39,7 @@ pub(super) struct Source {
 
 struct Walk {
     request: Request,
-    encoding: Encoding,
+    encoding: Encoding<'static>,
     writer: Writer,
     keys: u64,
     /// The group's slots, while its store has keys of other groups.
@@ -85,7 +85,7 @@ impl Source {
         if self.is_for_standby {
             self.write_records(&mut writer)?;
         }
-        let encoding = Encoding { target, list_node: LIST_NODE, now_ms };
+        let encoding = Encoding { target, list_node: LIST_NODE, now_ms, key_in_file: None };
         let (owned, losses) =
             (record.has_foreign_keys().then(|| record.slots.clone()), Losses::default());
         let mut walk = Walk {
@@ -242,7 +242,7 @@ impl Walk {
         }
         let losses = self.request.target.losses(entry, pages, self.encoding.now_ms)?;
         losses.iter().for_each(|loss| self.losses.add(*loss, db, key));
-        if self.is_refused() || losses.iter().any(|loss| matches!(loss, Loss::Value(_))) {
+        if self.is_refused() || losses.iter().any(|loss| loss.is_whole_key()) {
             return Ok(());
         }
         self.keys += 1;
@@ -253,7 +253,8 @@ impl Walk {
             })?);
         }
         self.writer.key(key, entry.meta.expiry_ms);
-        write_value(&mut self.writer, entry, pages, self.encoding)?;
+        let encoding = Encoding { key_in_file: Some(key), ..self.encoding };
+        write_value(&mut self.writer, entry, pages, encoding)?;
         if self.writer.take_is_unportable() && self.request.target.flavor != Flavor::Any {
             self.unportable += 1;
             self.first_unportable.get_or_insert_with(|| key_name(db, key));

@@ -35,12 +35,12 @@ pub(super) struct Editor<'a> {
 }
 
 impl Editor<'_> {
-    fn on_key(&mut self, name: &str, args: &[&[u8]]) {
+    pub(super) fn on_key(&mut self, name: &str, args: &[&[u8]]) {
         self.out.begin(&[name.as_bytes(), self.key], args.len());
         self.out.args(args);
     }
 
-    fn require(&self, part: Loss) -> Result<(), Obstacle> {
+    pub(super) fn require(&self, part: Loss) -> Result<(), Obstacle> {
         if self.target.holds(part) { Ok(()) } else { Err(Obstacle::Loss(part)) }
     }
 
@@ -98,6 +98,7 @@ impl Editor<'_> {
                 self.on_key("ZREMRANGEBYRANK", &[&number(ranks.start), &number(ranks.end - 1)]);
             }
             Edit::Stream(edit) => self.write_stream(edit)?,
+            Edit::TimeSeries(step) => self.write_time_series(step)?,
             Edit::Opaque => return Err(Obstacle::Opaque),
         }
         Ok(())

@@ -27,6 +27,7 @@ pub(crate) mod standby;
 pub(crate) mod stopping;
 #[cfg(test)]
 mod tests;
+mod time_series;
 mod translate;
 
 use std::net::SocketAddr;

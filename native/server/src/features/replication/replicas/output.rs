@@ -13,10 +13,12 @@ use ferric_rdb::encode::Writer;
 use ferric_rdb::payload;
 use ferric_resp::{Encoder, Protocol};
 use ferric_runtime::sync::Mutex;
+use ferric_values::time_series::{Series, is_linked};
 use ferric_values::{Kind, registry};
 
 use super::link::{End, Part};
 use super::pipe::Pipe;
+use super::time_series;
 use crate::features::replication::export::queue::MAX_CHUNK_BYTES;
 use crate::features::replication::export::state::LIST_NODE;
 use crate::features::replication::standby::{OPTION, values};
@@ -30,6 +32,7 @@ pub(super) struct Output {
     pub db: u16,
     selected: Option<u16>,
     is_in_transaction: bool,
+    pub unconfirmed_rules: time_series::UnconfirmedRules,
     /// A longer payload is encoded twice: to learn its length, and to send it.
     pub max_kept_bytes: u64,
 }
@@ -75,6 +78,7 @@ impl Output {
             db: 0,
             selected: None,
             is_in_transaction: false,
+            unconfirmed_rules: Default::default(),
             max_kept_bytes: 0,
         }
     }
@@ -170,7 +174,7 @@ impl Output {
         let target = self.pipe.link.plan.target;
         let version = target.flavor.file_version();
         // Expired fields stay until the log removes them.
-        let encoding = Encoding { target, list_node: LIST_NODE, now_ms: 0 };
+        let encoding = Encoding { target, list_node: LIST_NODE, now_ms: 0, key_in_file: None };
         let head: [&[u8]; 3] = [b"RESTORE", key, &number(meta.expiry_ms)];
         // The images of roots and filters say nothing about the length of their payloads.
         let is_bounded = meta.kind <= Kind::Json as u8 && !registry::is_paged(meta);
@@ -206,6 +210,9 @@ impl Output {
             }
         }
         self.args(&[b"REPLACE", b"ABSTTL"]);
+        if is_linked(meta) {
+            time_series::restore_links(self, key, &*Series::of(entry)?);
+        }
         Ok(())
     }
 }

@@ -355,6 +355,24 @@ fn a_replica_that_does_not_read_holds_little_of_a_small_budget_and_its_value_is_
 }
 
 #[test]
+fn a_replica_gets_a_rule_its_samples_and_its_results() {
+    let mut store = source();
+    store.write("CONFIG SET serve-replicas-modules yes; TS.ADD raw 1 1; TS.CREATE sum");
+    let mut replica = Replica::synced(&store);
+    store.write("TS.CREATERULE raw sum AGGREGATION sum 10; TS.ADD raw 2 0.5; TS.ADD raw 10 1");
+    store.write("TS.DECRBY raw 3 TIMESTAMP 10");
+    let changes = replica.changes(&mut store);
+    for command in [
+        "raw TS.CREATERULE sum AGGREGATION sum 10 0",
+        "TS.ADD raw 2 5e-1 ON_DUPLICATE first",
+        "TS.ADD sum 0 5e-1 ON_DUPLICATE last",
+        "TS.ADD raw 10 -2e0 ON_DUPLICATE min",
+    ] {
+        assert!(changes.contains(command), "{command}: {changes}");
+    }
+}
+
+#[test]
 fn a_document_is_sent_once_for_the_changes_of_a_round() {
     let mut store = source();
     store.write("CONFIG SET serve-replicas-modules yes");

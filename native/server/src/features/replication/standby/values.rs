@@ -11,12 +11,13 @@ const MESSAGE_BYTES: usize = 128 << 10;
 const MAX_TABLE_BYTES: usize = 1 << 20;
 
 /// Whether Redis's encoding would need a value with pages whole in memory, fill the gaps of a
-/// sparse string or a new filter, or lose the pending entries that a stream has trimmed.
+/// sparse string or a new filter, or lose the pending entries that a stream has trimmed, or the
+/// rules of a time series.
 pub fn needs_stored_form(entry: Entry<'_>) -> bool {
     let flags = entry.object.map_or(entry.meta.flags, |it| it.image_flags(entry.meta.flags));
     match Kind::of(entry.meta.kind) {
         Some(Kind::String) => flags & string::SPARSE != 0,
-        Some(Kind::Stream) => true,
+        Some(Kind::Stream | Kind::TimeSeries) => true,
         // A message is held whole, whereas Redis's encoding of a full table is sent in parts.
         Some(Kind::Bloom | Kind::Cuckoo | Kind::CountMin) => entry.image_len() <= MAX_TABLE_BYTES,
         _ => registry::is_paged(entry.meta),

@@ -33,7 +33,7 @@ struct Type {
     commands: &'static [&'static str],
 }
 
-const TYPES: [Type; 12] = [
+const TYPES: [Type; 13] = [
     Type {
         create: &[],
         fill: ("RPUSH @", "%~"),
@@ -92,6 +92,11 @@ const TYPES: [Type; 12] = [
         create: &["TDIGEST.CREATE @ COMPRESSION 200"],
         fill: ("TDIGEST.ADD @", "% % % % %"),
         commands: &["TDIGEST.ADD @ %", "TDIGEST.MAX @"],
+    },
+    Type {
+        create: &["TS.CREATE @ DUPLICATE_POLICY SUM"],
+        fill: ("TS.MADD", "@ % % @ % #"),
+        commands: &["TS.ADD @ % #", "TS.ADD @ # 1", "TS.DEL @ # #", "TS.REVRANGE @ - + COUNT 3"],
     },
     Type {
         create: &["SETBIT @ 100000 1"],

@@ -140,12 +140,16 @@ pub(super) fn send_record(out: &mut Output, key: &[u8], value: Option<(Meta, &[u
     }
 }
 
-/// Passes on a delta as it is, and returns true, where a replica would need the whole value. Top-K
-/// sketches and t-digests are left out, because RESTORE may arrange their contents differently.
+/// Passes on a delta as it is, and returns true, where a replica would need the whole value or run
+/// a series's rules itself. Top-K sketches and t-digests are left out, because RESTORE may arrange
+/// their contents differently.
 pub(super) fn send_delta(out: &mut Output, key: &[u8], meta: Meta, delta: &[u8]) -> bool {
     let Meta { kind, expiry_ms, .. } = meta;
     let is_sent = out.is_for_standby()
-        && matches!(Kind::of(kind), Some(Kind::Json | Kind::Bloom | Kind::Cuckoo | Kind::CountMin));
+        && matches!(
+            Kind::of(kind),
+            Some(Kind::Json | Kind::Bloom | Kind::Cuckoo | Kind::CountMin | Kind::TimeSeries)
+        );
     if is_sent {
         let message = Message::Delta { key, kind, expiry_ms, delta };
         out.command(&[b"REPLCONF", OPTION.as_bytes(), &message.encode()]);

@@ -1,9 +1,10 @@
 //! Writes what no command can: the source's reserved keys, its deltas of documents and filters, and
 //! its values as they are stored.
 
+use ferric_commands::families::time_series;
 use ferric_commands::table::lookup;
 use ferric_engine::{Entry, MAX_REWRITTEN, Malformed, Meta, Op};
-use ferric_values::{registry, string};
+use ferric_values::{Kind, registry, string};
 
 use crate::features::replication::source::End;
 use crate::features::replication::source::apply::Batch;
@@ -67,6 +68,9 @@ fn write_value(ctx: &mut Context<'_, '_>, name: &[u8], meta: Meta, image: &[u8])
 fn write_delta(ctx: &mut Context<'_, '_>, name: &[u8], meta: Meta, delta: &[u8]) -> Outcome {
     let key = ctx.key(name);
     ctx.access.set_adds_data(true);
+    if meta.kind == Kind::TimeSeries as u8 {
+        return time_series::repeat(ctx, key, meta.expiry_ms, delta)?.then_some(()).ok_or(DIFFERS);
+    }
     let mut locked = ctx.access.acquire(&key)?;
     let entry = locked.get(&key)?.filter(|it| it.meta.kind == meta.kind).ok_or(DIFFERS)?;
     let meta = Meta { flags: entry.meta.flags, ..meta };

@@ -56,6 +56,33 @@ fn a_large_stream_keeps_a_pending_entry_that_was_trimmed() {
 }
 
 #[test]
+fn a_series_keeps_its_rules_and_takes_changes_of_samples_in_its_own_pages() {
+    let samples = |times: std::ops::Range<u32>| -> String {
+        times.map(|time| format!(" raw {} {}", 2 * time, time * time % 997)).collect()
+    };
+    let (source, standby, _) = pair(
+        &format!(
+            "CONFIG SET page-size 128; TS.CREATE raw LABELS k v; TS.CREATE mean; \
+             TS.CREATERULE raw mean AGGREGATION twa 70; TS.MADD{}",
+            samples(0..600)
+        ),
+        "CONFIG SET page-size 300",
+    );
+    pass(&source, &standby, &format!("TS.MADD{}", samples(600..1400)));
+    standby.server.engine().tidy_pages();
+    pass(
+        &source,
+        &standby,
+        "TS.ADD raw 1301 5; TS.DEL raw 50 1250; RENAME raw new; EXPIRE new 900",
+    );
+    pass(&source, &standby, "TS.DEL new 1400 +; TS.ALTER new RETENTION 1390 LABELS k w");
+    assert_equal(&source, &standby);
+    for read in ["TS.GET mean LATEST", "TS.MGET FILTER k=w"] {
+        assert_eq!(standby.run(read), source.run(read));
+    }
+}
+
+#[test]
 fn values_arrive_as_pages_and_outlast_their_collection_and_a_restart() {
     let elements = numbers(400);
     let (source, standby, _) = pair("CONFIG SET page-size 512", "PING");

@@ -1,0 +1,189 @@
+//! Time series in a whole server. test/time_series compares their replies with Redis Stack's.
+
+use ferric_engine::Format;
+use ferric_engine::io::sim::SimIo;
+use ferric_engine::io::{Io, OpenMode};
+
+use super::{LabelIndexes, check_rules_within_slots};
+use crate::node::features::Feature;
+use crate::testing::local_peer;
+use crate::testing::store::{Store, command, crash_image, open, proceed, text};
+
+fn store_with(commands: &str) -> Store {
+    let mut store = open(SimIo::new());
+    store.write(commands);
+    store
+}
+
+/// Runs commands that are separated by semicolons, and returns the last reply.
+fn last_reply(store: &mut Store, commands: &str) -> String {
+    commands.split("; ").map(|line| store.say(line)).last().expect("a command")
+}
+
+const WITH_RULE: &str =
+    "TS.CREATE raw LABELS k v; TS.CREATE sum; TS.CREATERULE raw sum AGGREGATION sum 10";
+
+fn stored_format(store: &Store) -> u8 {
+    let path = store.disk.file_names().into_iter().find(|it| it.ends_with("STORE"));
+    let mut bytes = [0; 16];
+    let file = store.disk.open(&path.expect("a manifest"), OpenMode::Read).expect("opened");
+    file.read_exact_at(&mut bytes, 0).expect("read");
+    bytes[12]
+}
+
+#[test]
+fn a_store_gets_format_7_with_its_first_series() {
+    let mut store = store_with("SET a 1; RPUSH b 1");
+    assert_eq!(store.say("TS.QUERYINDEX k=v"), "");
+    assert_eq!((store.server.engine().format(), stored_format(&store)), (Format::V7, 6));
+    store.write("TS.ADD series 1 1");
+    for seed in 0..4 {
+        let mut survivor = open(crash_image(&store, seed));
+        assert_eq!((stored_format(&survivor), survivor.say("TS.GET series")), (7, "1 1".into()));
+    }
+}
+
+#[test]
+fn a_sample_and_its_results_are_one_write() {
+    let mut store = store_with(&format!("{WITH_RULE}; TS.MADD raw 1 1 raw 2 2"));
+    store.say("TS.ADD raw 11 5");
+    for seed in 0..16 {
+        let mut survivor = open(crash_image(&store, seed));
+        let state = survivor.say("TS.GET raw") + ", " + &survivor.say("TS.RANGE sum - + LATEST");
+        assert!(["2 2, 0 3", "11 5, 0 3 10 5"].contains(&&*state), "{state}");
+    }
+}
+
+#[test]
+fn late_and_deleted_samples_correct_the_results() {
+    let mut store = store_with(&format!("{WITH_RULE}; TS.MADD raw 1 1 raw 12 2 raw 25 4 raw 31 8"));
+    for (change, expected) in [
+        ("TS.ADD raw 5 16", "0 17 10 2 20 4 30 8"),
+        ("TS.ADD raw 30 32", "0 17 10 2 20 4 30 40"),
+        ("TS.DEL raw 5 29", "0 1 30 40"),
+        ("TS.DEL raw 30 +", "0 1"),
+        ("TS.ADD raw 2 2", "0 3"),
+        ("TS.ADD raw 10 7", "0 3 10 7"),
+    ] {
+        store.write(change);
+        assert_eq!(store.say("TS.RANGE sum - + LATEST"), expected, "{change}");
+    }
+}
+
+#[test]
+fn a_rule_follows_a_rename_but_not_a_copy_or_a_new_key() {
+    for wrap in ["{}", "MULTI; {}; EXEC"] {
+        let mut store = store_with(&format!("{WITH_RULE}; TS.ADD raw 1 1"));
+        let renames = "RENAME raw a; RENAMENX sum b; COPY a raw; COPY b sum; TS.ADD a 2 2";
+        last_reply(&mut store, &wrap.replace("{}", renames));
+        store.write("TS.ADD raw 10 1; TS.ADD a 10 1");
+        assert_eq!((store.say("TS.GET b"), store.say("TS.GET sum")), ("0 3".into(), "".into()));
+        store.write("DEL b; TS.CREATE b; TS.ADD a 20 1");
+        assert_eq!(store.say("TS.GET b LATEST"), "");
+        store.write("TS.CREATERULE a b AGGREGATION max 5");
+    }
+}
+
+#[test]
+fn a_rule_gives_no_access_to_its_other_end() {
+    let mut store = store_with(&format!(
+        "{WITH_RULE}; TS.ADD raw 1 1; TS.CREATE other LABELS k v own yes; \
+         ACL SETUSER writer on nopass +@all ~raw; ACL SETUSER reader on nopass +@all ~sum ~other"
+    ));
+    for (user, line) in [
+        ("writer", "TS.ADD raw 2 1"),
+        ("writer", "TS.MADD raw 2 1"),
+        ("writer", "TS.DEL raw - +"),
+        ("writer", "TS.DELETERULE raw sum"),
+        ("reader", "TS.GET sum LATEST"),
+        ("reader", "TS.RANGE sum - + LATEST"),
+        ("reader", "TS.MGET FILTER k=v"),
+        ("reader", "TS.MRANGE - + FILTER k=v"),
+    ] {
+        let reply = last_reply(&mut store, &format!("AUTH {user} any; {line}"));
+        assert!(reply.contains("NOPERM"), "{line}: {reply}");
+    }
+    assert_eq!(store.say("TS.MGET FILTER own=yes"), "other  ");
+    assert_eq!(last_reply(&mut store, "AUTH writer any; TS.QUERYLABELS LABELS"), "k");
+}
+
+#[test]
+fn label_queries_follow_every_way_in_which_a_key_gets_a_series() {
+    let mut store = store_with("TS.CREATE a LABELS k v; TS.CREATE x LABELS k w");
+    for (change, expected) in [
+        ("PING", "a"),
+        ("TS.ADD b 1 1 LABELS k v", "a b"),
+        ("RENAME a c", "b c"),
+        ("COPY c d", "b c d"),
+        ("TS.ALTER x LABELS k v", "b c d x"),
+        ("TS.ALTER b LABELS k w", "c d x"),
+        ("SET c text", "d x"),
+        ("MOVE d 1", "x"),
+        ("SWAPDB 0 1", "d"),
+        ("FLUSHDB", ""),
+        ("SWAPDB 0 1", "x"),
+    ] {
+        let inside = last_reply(&mut store, &format!("MULTI; {change}; TS.QUERYINDEX k=v; EXEC"));
+        assert!(inside.ends_with(&format!(" {expected}")), "{change}: {inside}");
+        assert_eq!(store.say("TS.QUERYINDEX k=v"), expected, "{change}");
+        store.write("SET durable 1");
+        assert_eq!(open(crash_image(&store, 0)).say("TS.QUERYINDEX k=v"), expected, "{change}");
+    }
+}
+
+#[test]
+fn deleted_series_leave_the_index_without_a_query() {
+    let mut store = store_with("TS.CREATE first LABELS k v");
+    assert_eq!(store.say("TS.QUERYINDEX k=v"), "first");
+    let mut most = 0;
+    for n in 0..5_000 {
+        last_reply(&mut store, &format!("TS.CREATE key{n} LABELS n {n}"));
+        LabelIndexes::of(&store.server).work(store.server.engine());
+        store.say(&format!("DEL key{n}"));
+        most = most.max(LabelIndexes::of(&store.server).memory().kept);
+    }
+    assert!(most < 300_000, "{most}");
+}
+
+#[test]
+fn a_rule_across_slots_is_named_until_its_keys_have_one_tag() {
+    let mut store = store_with(WITH_RULE);
+    let refusal = check_rules_within_slots(&store.server).expect_err("refused");
+    assert!(refusal.contains("\"raw\" to \"sum\""), "{refusal}");
+    store.write("RENAME sum {raw}:sum");
+    assert_eq!(check_rules_within_slots(&store.server), Ok(()));
+}
+
+#[test]
+fn a_blocked_reader_gets_its_samples_or_what_there_is_at_the_end() {
+    let mut store = store_with(&format!("{WITH_RULE}; TS.ADD raw 1 1"));
+    for (read, changes, expected) in [
+        ("raw $ BLOCK 0 2", "TS.ADD raw 2 2; TS.ADD raw 3 3", "2 2 3 3"),
+        ("sum - BLOCK 0 1", "TS.ADD raw 4 4; TS.ADD raw 10 1", "0 10"),
+        ("raw + BLOCK 0 5", "TS.ADD raw 11 1; CLIENT UNBLOCK {}", "10 1 11 1"),
+        ("new $ BLOCK 0 1", "TS.CREATE new; TS.ADD new 0 7", "0 7"),
+        ("new $ BLOCK 0 1", "PING; DEL new", ""),
+    ] {
+        let mut session = store.server.connect(local_peer(1)).expect("accepted");
+        assert!(proceed(&store, &mut session, &command(&format!("TS.READ {read}"))).is_none());
+        let changes = changes.replace("{}", &session.id().to_string());
+        let (first, last) = changes.split_once("; ").expect("two commands");
+        store.say(first);
+        assert!(proceed(&store, &mut session, b"").is_none(), "{read}");
+        store.say(last);
+        assert_eq!(
+            proceed(&store, &mut session, b"").as_ref().map(text).as_deref(),
+            Some(expected)
+        );
+    }
+}
+
+#[test]
+fn the_earliest_and_the_latest_time_have_buckets() {
+    let mut store = store_with("TS.ADD a 0 1; TS.ADD a 9223372036854775807 2");
+    assert_eq!(store.say("TS.RANGE a - + COUNT 2 AGGREGATION last 1 EMPTY"), "0 1 1 1");
+    assert_eq!(
+        store.say("TS.REVRANGE a - + AGGREGATION max 9223372036854775807"),
+        "9223372036854775807 2 0 1"
+    );
+}
