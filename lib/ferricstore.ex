@@ -229,6 +229,7 @@ defmodule FerricStore do
     Streams,
     Strings,
     Terms,
+    TimeSeries,
     Transactions
   }
 
@@ -321,6 +322,7 @@ defmodule FerricStore do
     Sets,
     SortedSets,
     Streams,
+    TimeSeries,
     Messages,
     Changes,
     Search,

@@ -39,14 +39,14 @@ defmodule FerricStore.Error do
 
   # By the beginning of the message. Redis's texts do not change.
   @reasons [
-    wrong_type: ["WRONGTYPE "],
+    wrong_type: ["WRONGTYPE ", "ERR WRONGTYPE "],
     not_a_number: ["ERR value is not a", "ERR hash value is not a"],
     overflow: ["ERR increment or decrement would overflow", "ERR increment would produce NaN"],
-    no_such_key: ["ERR no such key"],
+    no_such_key: ["ERR no such key", "ERR TSDB: the key does not exist"],
     no_script: ["NOSCRIPT ", "ERR Function not found"],
     no_group: ["NOGROUP "],
     out_of_range: ["ERR index out of range"],
-    exists: ["BUSYKEY ", "BUSYGROUP "],
+    exists: ["BUSYKEY ", "BUSYGROUP ", "ERR TSDB: key already exists"],
     syntax: ["ERR syntax error", "ERR wrong number of arg", "ERR unknown ", "ERR invalid expire"],
     undecodable: ["ERR the value is not an Erlang term"],
     locked: ["LOCKED "],

@@ -217,6 +217,11 @@ defmodule FerricStore.CompositionTest do
   defp comparable(stream) when is_function(stream, 2), do: Enum.sort(stream)
   defp comparable({:ok, pid}) when is_pid(pid), do: :started
   defp comparable(%{id: id, start: _start}), do: id
+
+  # The timestamp of a sample that was added without one.
+  defp comparable(number) when is_integer(number),
+    do: if(abs(number - System.os_time(:millisecond)) < max_wait(), do: :now, else: number)
+
   defp comparable(result), do: result
 
   defp assert_plain(call, seen) do
@@ -298,6 +303,9 @@ defmodule FerricStore.CompositionTest do
       fields: FerricStore.httl("hash", ["field", "expiring"]) |> Enum.map(&is_integer/1),
       groups: {FerricStore.xinfo_groups("stream"), FerricStore.xpending("stream", "group")},
       idempotence: idempotence(),
+      rules: with(%{"rules" => rules} <- FerricStore.ts_info("series"), do: rules),
+      counter:
+        with({time, value} when is_integer(time) <- FerricStore.ts_get("counter"), do: value),
       indexes: FerricStore.command(["FT._LIST"]),
       libraries: libraries |> Enum.map(& &1["library_name"]) |> Enum.sort(),
       listeners: listeners,
@@ -317,12 +325,13 @@ defmodule FerricStore.CompositionTest do
     end
   end
 
-  # Expiry times and the state of a rate limit depend on the clock, so only their presence counts.
+  # Expiry times, the state of a rate limit and the times of a counter's samples depend on the clock,
+  # so only their presence counts.
   defp keys(db) do
     keys =
       if FerricStore.dbsize(db: db) > 0, do: Enum.sort(FerricStore.keys("*", db: db)), else: []
 
-    exact = keys -- ["limit", "hash"]
+    exact = keys -- ["limit", "hash", "counter"]
     digests = if exact != [], do: FerricStore.command!(["DEBUG", "DIGEST-VALUE" | exact], db: db)
     {Map.new(keys, &{&1, FerricStore.ttl(&1, db: db) == :infinity}), digests}
   end

@@ -26,7 +26,9 @@ defmodule FerricStore.Test.FunctionTable do
     named = inspect(arguments)
     names? = fn [_name, key | _rest] -> named =~ inspect(key) end
     streams = if named =~ ~s("stream"), do: streams(), else: []
-    [~w(MSET text hello number 10 held 42 bits a) | Enum.filter(values(), names?)] ++ streams
+    series = if named =~ ~r/"series"|"room=hall"/, do: series(), else: []
+    strings = ~w(MSET text hello number 10 held 42 bits a)
+    [strings | Enum.filter(values(), names?)] ++ streams ++ series
   end
 
   @doc "The commands that load the scripts which rows of the kind `:script` call."
@@ -64,6 +66,17 @@ defmodule FerricStore.Test.FunctionTable do
       ~w(XADD stream #{@far}000-2 field 2),
       ~w(XGROUP CREATE stream group 0),
       ~w(XREADGROUP GROUP group ada COUNT 1 STREAMS stream >)
+    ]
+  end
+
+  # The hash tags give the keys of a rule the same slot.
+  defp series do
+    [
+      ~w(TS.CREATE series LABELS room hall),
+      ~w(TS.CREATE {series}:sums),
+      ~w(TS.CREATE {series}:spare),
+      ~w(TS.CREATERULE series {series}:sums AGGREGATION sum 10),
+      ~w(TS.MADD series 1 1.5 series 12 2.5)
     ]
   end
 
@@ -216,7 +229,19 @@ defmodule FerricStore.Test.FunctionTable do
       tdigest_min: ["digest"],
       tdigest_max: ["digest"],
       tdigest_trimmed_mean: ["digest", 0.1, 0.9],
-      tdigest_info: ["digest"]
+      tdigest_info: ["digest"],
+      ts_get: ["series"],
+      ts_mget: ["room=hall"],
+      ts_range: ["series", "-", "+"],
+      ts_revrange: ["series", "-", "+"],
+      ts_mrange: ["-", "+", "room=hall"],
+      ts_mrevrange: ["-", "+", "room=hall"],
+      ts_nrange: [["series", "{series}:sums"], "-", "+"],
+      ts_nrevrange: [["series", "{series}:sums"], "-", "+"],
+      ts_read: ["series", 0],
+      ts_info: ["series"],
+      ts_queryindex: ["room=hall"],
+      ts_querylabels: ["room=hall"]
     ]
   end
 
@@ -346,7 +371,16 @@ defmodule FerricStore.Test.FunctionTable do
       tdigest_create: ["new"],
       tdigest_add: ["digest", 4],
       tdigest_merge: ["new", ["digest"]],
-      tdigest_reset: ["digest"]
+      tdigest_reset: ["digest"],
+      ts_create: ["new"],
+      ts_alter: ["series", [retention: 5]],
+      ts_add: ["series", 25, 3.5],
+      ts_madd: [[{"series", {25, 3.5}}]],
+      ts_incrby: ["counter", 1, [timestamp: 25]],
+      ts_decrby: ["counter", 1, [timestamp: 25]],
+      ts_del: ["series", 0, 5],
+      ts_createrule: ["series", "{series}:spare", :max, 10],
+      ts_deleterule: ["series", "{series}:sums"]
     ]
   end
 end

@@ -20,7 +20,7 @@ defmodule FerricStore.Embedded.Export do
   If the target cannot hold something, no file is written and the error, which starts with
   `UNSUPPORTED`, names it. Options, besides `:store` and `:timeout`:
 
-    * `modules: true` - the target has the modules for JSON and sketches
+    * `modules: true` - the target has the modules for JSON, sketches and time series
     * `skip_unsupported: true` - leave out what the target cannot hold, and list it in `:left_out`
     * `:group` - in a sharded cluster, the ID of this node's group, and only its keys are written.
       `bin/ferricstore export` writes all groups

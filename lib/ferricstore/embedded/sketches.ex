@@ -2,7 +2,7 @@ defmodule FerricStore.Embedded.Sketches do
   @moduledoc """
   Sketch commands. Sketches summarize many events in little memory: count-min sketches estimate
   frequencies, Top-K tracks the most frequent items, and t-digests estimate quantiles. Numbers are
-  floats, except for `"inf"`, `"-inf"` and `"nan"`.
+  floats, except for `"inf"`, `"-inf"` and `"NaN"`.
 
   Call these functions through `FerricStore`. Each accepts the options `:store` and `:db` and can
   return `{:error, message}`.

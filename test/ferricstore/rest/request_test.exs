@@ -116,6 +116,17 @@ defmodule FerricStore.REST.RequestTest do
     assert message =~ "default:any"
   end
 
+  test "a time series is listed and deleted as a key, and read with commands", context do
+    %{port: port, run: run} = context
+    run.(~w(TS.ADD load 1000 0.5))
+    assert {200, keys, _} = request(port, :get, "/v1/keys?type=TSDB-TYPE")
+    assert keys =~ ~s("load")
+    assert {400, message, _} = request(port, :get, "/v1/keys/load")
+    assert message =~ "TSDB-TYPE can be read only with its own commands"
+    assert {200, ~S({"result":[1000,"5E-1"]}), _} = request(port, :get, "/ts.get/load")
+    assert {204, _, _} = request(port, :delete, "/v1/keys/load")
+  end
+
   test "an option that would be ignored is refused by name", %{port: port, run: run} do
     for {method, path, body, name} <- [
           {:put, "/v1/keys/a?EX=60", "1", "EX"},
