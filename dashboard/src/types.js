@@ -107,6 +107,7 @@ export const TYPES = {
       shape: (entries) => entries.map(([id, fields]) => ({ id, fields: asFields(fields) })),
     },
   },
+  "TSDB-TYPE": { label: "time series" },
   "MBbloom--": summed("Bloom filter", ["BF.INFO"]),
   MBbloomCF: summed("cuckoo filter", ["CF.INFO"]),
   "CMSk-TYPE": summed("count-min sketch", ["CMS.INFO"]),

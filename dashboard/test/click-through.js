@@ -25,6 +25,7 @@ const VALUES = [
   ["CF.ADD shop:coupons a", "Number of buckets"],
   ["CMS.INITBYDIM shop:views 20 4", "depth"],
   ["TOPK.RESERVE shop:bestsellers 3\nTOPK.ADD shop:bestsellers teapot", "teapot"],
+  ["TS.ADD shop:visitors 1000 17 LABELS door north", "north"],
   ["TDIGEST.CREATE shop:delivery-times", "Compression"],
 ];
 
@@ -465,6 +466,93 @@ test("JSON in a string is indented without changing its numbers", async () => {
   assert.equal(await shown.innerText(), indented);
   await page.getByLabel("Format JSON").uncheck();
   await shows(shown, stored);
+});
+
+const fact = (name) => card("Value").locator(".facts div").filter({ hasText: name }).locator("dd");
+const legend = () => card("Value").locator(".u-legend");
+
+/** How much of the chart's height its lines cover, from 0 to 1. */
+const drawnHeight = () =>
+  card("Value")
+    .locator("canvas")
+    .evaluate(async (canvas) => {
+      await new Promise(requestAnimationFrame);
+      const { data } = canvas.getContext("2d").getImageData(0, 0, canvas.width, canvas.height);
+      const rows = new Set();
+      for (let at = 0; at < data.length; at += 4) {
+        // The grid and the labels are grey.
+        if (data[at + 3] > 128 && Math.abs(data[at] - data[at + 2]) > 80) rows.add(Math.floor(at / 4 / canvas.width));
+      }
+      return rows.size / canvas.height;
+    });
+
+test("a long time series is drawn from a bounded number of buckets, with its settings, labels and rules", async () => {
+  const value = "math.floor(-40 + 60 * math.sin(n / 229) + 25 * math.sin(n / 1900) + n * 7919 % 13) / 10";
+  const fill = `for n = 1, 20000 do redis.call('TS.ADD', KEYS[1], 1767225600000 + n * 60000, ${value}) end`;
+  const lengths = [];
+  await page.route("**/commands?*", async (route) => {
+    const response = await route.fetch();
+    if (route.request().postData().includes(btoa("TS.RANGE"))) lengths.push((await response.json())[0].result.length);
+    await route.fulfill({ response });
+  });
+  await open(
+    "roof",
+    `TS.CREATE roof RETENTION 2592000000 DUPLICATE_POLICY last LABELS unit celsius note "${MARKUP.replace("(1)", "")}"`,
+    "TS.CREATE {roof}:hours",
+    "TS.CREATERULE roof {roof}:hours AGGREGATION avg 3600000",
+    `EVAL "${fill}" 1 roof`,
+  );
+  await shows(card("Value"), "Minimum and maximum of every 41 min");
+  await page.unroute("**/commands?*");
+  assert.deepEqual(lengths, [501, 489]);
+  assert.ok((await drawnHeight()) > 0.4, "values below zero are drawn");
+  assert.equal(await fact("Samples").innerText(), "20,000");
+  assert.equal(await fact("Retention").innerText(), "30 days");
+  assert.equal(await fact("Duplicate policy").innerText(), "last");
+  await shows(row("note"), "<img src=x");
+  assert.match(await row("{roof}:hours").innerText(), /avg\s+1 h/);
+  for (const [name, width] of Object.entries({ narrow: 375, wide: 1280 })) {
+    await page.setViewportSize({ width, height: 860 });
+    await card("Value").locator(".u-over").hover();
+    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), name);
+    await screenshot(`series-${name}`);
+  }
+
+  await page.getByLabel("Period").selectOption("Last hour");
+  await shows(card("Value"), "Samples in this period: 61");
+  await follow("{roof}:hours");
+  await shows(fact("Downsampled from"), "roof");
+  await shows(card("Value"), "Samples in this period: 333");
+});
+
+test("a time series is drawn as it grows from nothing, also with NaN", async () => {
+  await open("sensor", "TS.CREATE sensor");
+  await shows(card("Value"), "no samples");
+  await page.getByLabel("Auto-refresh").check();
+  cli("TS.ADD sensor 1000 0.1");
+  await shows(legend(), /^0\.1$/);
+  assert.ok((await drawnHeight()) > 0, "a single sample is a dot");
+  cli("TS.MADD sensor 2000 1234 sensor 3000 nan");
+  await shows(fact("Newest value"), "NaN");
+  assert.ok((await drawnHeight()) > 0.4);
+});
+
+test("timestamps that are no dates, and extreme values, do not break the chart", async () => {
+  const fill = "for n = 1000, 1999 do redis.call('TS.ADD', KEYS[1], '922337203685477' .. n, n) end";
+  await open("nanos", `EVAL "${fill}" 1 nanos`);
+  await shows(fact("Oldest"), "9223372036854771000");
+  await shows(card("Value"), "every 3 ms");
+  assert.ok((await drawnHeight()) > 0.4);
+  for (const [key, values] of Object.entries({
+    huge: ["1.7e308", "-1.7e308", 1],
+    close: ["1e17", "100000000000000016", "1e17"],
+    tiny: ["5e-324", "1e-300", 0],
+    missing: ["nan", "nan", "nan"],
+  })) {
+    await open(key, ...values.map((value, at) => `TS.ADD ${key} ${at} ${value}`));
+    await shows(card("Value"), "Samples in this period: 3");
+    assert.equal((await drawnHeight()) > 0, key !== "missing", key);
+  }
 });
 
 async function downloaded() {

@@ -29,6 +29,17 @@ defmodule FerricStore.DashboardTest do
     assert {200, ~S([{"result":3}]), _} = run(port, ["STRLEN", <<255>>], bearer("secret"))
   end
 
+  test "the route for reading reads a time series, but adds no sample" do
+    store = start_store(data_dir: :memory)
+    port = start_http(store, dashboard: true)
+    FerricStore.ts_add("load", 1000, 2, store: store)
+
+    for words <- [~w(TS.INFO load), ~w(TS.GET load), ~w(TS.RANGE load - +)],
+        do: assert({200, ~S([{"result":) <> _, _} = run(port, words))
+
+    assert {403, _, _} = run(port, ~w(TS.ADD load 2000 3))
+  end
+
   test "the figures can hold a history's tag, which is any unsigned 64-bit number" do
     assert FerricStore.REST.JSON.encode([-1, 2 ** 64 - 1]) == "[-1,18446744073709551615]"
   end

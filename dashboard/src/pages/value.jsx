@@ -6,6 +6,7 @@ import { Checkbox, DatabaseBadge, Facts, Name, Problem } from "../parts/basics.j
 import { Document } from "../parts/document.jsx";
 import { Elements } from "../parts/elements.jsx";
 import { KeyActions } from "../parts/key-actions.jsx";
+import { Series } from "../parts/series.jsx";
 import { TYPES } from "../types.js";
 
 const AUTO_REFRESH_MS = 2000;
@@ -30,7 +31,7 @@ function Loaded({ db, name, version, view, setView, onChanged, onMoved }) {
   useEffect(() => {
     box.current.scrollIntoView({ block: "nearest" });
   }, []);
-  const Content = TYPES[data?.type]?.read ? Elements : Document;
+  const Content = data?.type === "TSDB-TYPE" ? Series : TYPES[data?.type]?.read ? Elements : Document;
   return (
     <section class="card value" aria-label="Value" ref={box}>
       <div class="title">

@@ -8,8 +8,11 @@ const HEIGHT = 190;
 const colour = (name) => () => getComputedStyle(document.documentElement).getPropertyValue(name);
 const clock = (time) => new Date(time * 1000).toTimeString().slice(0, 8);
 
-/** Lines over time: `lines` has the label for each field of the points that is drawn. */
-export function Chart({ points, lines, format }) {
+/**
+ * Lines over time: `lines` has the label for each field of the points that is drawn. It shows rates of the last minutes,
+ * unless `look` has other options for uPlot's `scales`, `timeAxis`, `valueAxis` and `dots`, and a `time` format.
+ */
+export function Chart({ points, lines, format, look }) {
   const [box, plot] = [useRef(), useRef()];
   useEffect(() => {
     const axis = { stroke: colour("--muted"), grid: { stroke: colour("--line"), width: 1 }, ticks: { show: false } };
@@ -23,14 +26,14 @@ export function Chart({ points, lines, format }) {
       value: shown(format),
       width: 2,
       stroke: colour(`--series-${at}`),
-      points: { show: false },
+      points: look?.dots ?? { show: false },
     }));
     const options = {
       width: box.current.clientWidth,
       height: HEIGHT,
       cursor: { drag: { x: false } },
-      scales: { y: { range: (_, _least, most) => [0, (most || 1) * 1.1] } },
-      series: [{ value: shown(clock) }, ...series],
+      scales: look?.scales ?? { y: { range: (_, _least, most) => [0, (most || 1) * 1.1] } },
+      series: [{ label: "Time", value: shown(look?.time ?? clock) }, ...series],
       axes: [
         {
           ...axis,
@@ -38,8 +41,9 @@ export function Chart({ points, lines, format }) {
           space: 90,
           incrs: [1, 2, 5, 10, 30, 60, 120, 600, 3600, 86400],
           values: (_, times) => times.map(clock),
+          ...look?.timeAxis,
         },
-        { ...axis, size: 60, values: (_, values) => values.map(format) },
+        { ...axis, size: 60, values: (_, values) => values.map(format), ...look?.valueAxis },
       ],
     };
     plot.current = new uPlot(options, [], box.current);
@@ -51,7 +55,7 @@ export function Chart({ points, lines, format }) {
       observer.disconnect();
       plot.current.destroy();
     };
-  }, [box, plot, lines, format]);
+  }, [box, plot, lines, format, look]);
   useEffect(() => {
     plot.current.setData(["time", ...Object.keys(lines)].map((field) => points.map((point) => point[field])));
   }, [plot, points, lines]);
