@@ -124,7 +124,7 @@ defmodule FerricStore.HTTP.Metrics do
         "How far this node's clock is ahead of the leader's.",
         [{"", "", FerricStore.Cluster.ClockSkew.offset_ms() / 1000}]
       ),
-      metric("cluster_version", :gauge, "The cluster version: 5 once an upgrade is finalized.", [
+      metric("cluster_version", :gauge, "The cluster version: 6 once an upgrade is finalized.", [
         {"", "", status.cluster_version}
       ]),
       metric("cluster_members", :gauge, "Members of a finalized cluster.", [
