@@ -29,8 +29,10 @@ def pytest_configure(config):
 def pytest_sessionstart(session):
     def stop(_signal, _frame):
         """After a step's timeout, the test shows where it hangs, keeps its logs and cleans up."""
-        session.shouldstop = "terminated"
-        pytest.fail("terminated")
+        # `timeout` signals this process and then its whole group.
+        if not session.shouldstop:
+            session.shouldstop = "terminated"
+            pytest.fail("terminated")
 
     signal.signal(signal.SIGTERM, stop)
 

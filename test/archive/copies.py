@@ -24,11 +24,10 @@ def expect_values(client):
 
 
 def is_copy_for_doctor(site, name, archive):
-    arguments = ["doctor", "--data-dir", f"{site.directory}/{name}", "--archive", archive]
-    command = [site.program, *arguments]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
-    assert "archive check" in done.stdout, (done.stdout, done.stderr)
-    return "archive owner" in done.stdout
+    directory = f"{site.directory}/{name}"
+    report = run(site.program, "doctor", "--data-dir", directory, "--archive", archive, status=None)
+    assert "archive check" in report, report
+    return "archive owner" in report
 
 
 def guide(site):
@@ -44,7 +43,6 @@ def guide(site):
     output = run("sh", "-ec", script, cwd=pathlib.Path(site.program).parents[1], env=env)
     assert "the owner's" in output and "3" in output.splitlines(), output
     assert client.info()["archive_role"] == "owner"
-    server.stop()
 
 
 def upgrade(site, previous):
@@ -77,7 +75,6 @@ def upgrade(site, previous):
     wait_until("the tier is claimed", lambda: client.info()["cloud_tier_state"] == "ok")
     assert client.info()["cloud_tier_foreign_segments"] == "0"
     server.stop()
-    print("the previous release's archive and tier are restored and continued", flush=True)
 
     shutil.copytree(server.directory, f"{site.directory}/staging")
     staging = site.server("staging", **settings)
@@ -98,11 +95,9 @@ def upgrade(site, previous):
     restored = site.server(site.restored(archive))
     assert restored.launch().connect()("DBSIZE") == KEYS + 2
     restored.stop()
-    print("a flushed copy has changed nothing", flush=True)
 
     # The timeline has a snapshot of format 5, and later frames of format 6.
     command = [previous, "restore", archive, f"{site.directory}/refused"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
     output = done.stdout + done.stderr
     assert done.returncode != 0 and re.search("newer version|format version 6", output), output
-    print("the previous release refuses to restore the upgraded archive", flush=True)

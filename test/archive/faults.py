@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 from archive.servers import leader_of, node_with, wait_for_archive
-from support import Refused, wait_until
+from support import Refused, launch_all, wait_until
 
 GARBAGE = ("SET", "garbage", "x" * 1_000_000)
 
@@ -69,12 +69,8 @@ def expect_restorable(site, archive, client, timelines):
     shutil.rmtree(server.directory)
 
 
-def name_of(node):
-    return node.env["FERRICSTORE_NODE_NAME"]
-
-
 def snapshots_of(node):
-    return pathlib.Path(f"{node.directory}.log").read_text().count("installing a snapshot")
+    return node.output().count("installing a snapshot")
 
 
 def fill_backlog(client):
@@ -86,9 +82,7 @@ def fill_backlog(client):
 def refusal_of_writes(site):
     archive, service = f"{site.bucket}/refusing", int(os.environ["BUCKET_PID"])
     settings = {"archive_refuse_writes": "true", "archive_max_backlog": "4mb"}
-    nodes = site.nodes("xyz", archive=archive, **settings)
-    for node in nodes:
-        node.launch()
+    nodes = launch_all(site.nodes("xyz", archive=archive, **settings))
     for node in nodes:
         wait_for_archive(node.connect())
     os.kill(service, signal.SIGSTOP)
@@ -110,10 +104,10 @@ def refusal_of_writes(site):
 
 
 def feed_and_recovery(site):
+    """The archiver fails over, receives a snapshot and is replaced. Then the majority is lost."""
     archive = f"{site.bucket}/faults"
     nodes = site.nodes("abc", archive=archive, feed_retention=0, archive_snapshot_interval=5)
-    for node in nodes:
-        node.launch()
+    launch_all(nodes)
     client = leader_of(nodes)
     wait_for_archive(client)
     consumer = Consumer(client)
@@ -127,11 +121,10 @@ def feed_and_recovery(site):
     consumer.write(client)
     victim.launch().connect()
     consumer.expect_from_archive(node_with(nodes, "ferricstore_cluster_role", "leader"), client)
-    print("a cursor has continued through the archive after a failover", flush=True)
 
     archiver = node_with(nodes, "archive_state", "archiving")
     others = [node for node in nodes if node is not archiver]
-    wait_until("it follows", lambda: control(archiver, "transfer-leader", name_of(others[0])))
+    wait_until("it follows", lambda: control(archiver, "transfer-leader", others[0].name))
     client, before = leader_of(others), snapshots_of(archiver)
     archiver.process.send_signal(signal.SIGSTOP)
     # More than the log that is kept for a node that is away.
@@ -145,7 +138,6 @@ def feed_and_recovery(site):
     consumer.write(client)
     wait_for_archive(archiver.connect())
     expect_restorable(site, archive, leader_of(nodes), 1)
-    print("the archiver has received a snapshot, and left no gap", flush=True)
 
     victim = node_with(nodes, "archive_state", "archiving")
     victim.stop(signal.SIGKILL)
@@ -153,13 +145,12 @@ def feed_and_recovery(site):
     others = [node for node in nodes if node is not victim]
     consumer.write(leader_of(others))
     victim.launch()
-    wait_until("it is replaced", lambda: control(others[0], "replace", name_of(victim)))
-    wait_until("it leads", lambda: control(others[0], "transfer-leader", name_of(victim)))
+    wait_until("it is replaced", lambda: control(others[0], "replace", victim.name))
+    wait_until("it leads", lambda: control(others[0], "transfer-leader", victim.name))
     client = leader_of([victim])
     consumer.write(client)
     consumer.expect_all(client)
     expect_restorable(site, archive, client, 1)
-    print("the archiver was replaced by an empty node, which serves the feed", flush=True)
 
     for node in others:
         node.stop(signal.SIGKILL)
@@ -170,7 +161,7 @@ def feed_and_recovery(site):
     wait_for_archive(client)
     consumer = Consumer(client)
     others[0].launch()
-    address = f"{name_of(others[0])}:{others[0].env['FERRICSTORE_CLUSTER_PORT']}"
+    address = f"{others[0].name}:{others[0].env['FERRICSTORE_CLUSTER_PORT']}"
     wait_until("a node is added", lambda: control(victim, "add", address))
     # A recovered node refuses writes until then.
     wait_until("there is a second voter", lambda: client("DEL", "garbage") >= 0)
@@ -178,4 +169,3 @@ def feed_and_recovery(site):
     consumer.expect_all(client)
     wait_for_archive(others[0].connect())
     expect_restorable(site, archive, client, 2)
-    print("a cluster that was recovered by force archives a new timeline", flush=True)

@@ -10,8 +10,9 @@ import shutil
 import signal
 import subprocess
 
+import pytest
 from archive.servers import leader_of, node_with, wait_for_archive
-from support import Client, Refused, free_port, seed, wait_until
+from support import Client, Refused, free_port, run, seed, wait_until
 
 DISK_MIB, LIMIT_MIB = 80, 64
 KEYS, VALUE = 8000, 32_000
@@ -48,8 +49,7 @@ class Scenario:
         for node in nodes:
             node.configure(health_port=free_port())
             os.mkdir(node.directory)
-            mount = ["mount", "-t", "tmpfs", "-o", f"size={DISK_MIB}m", "tmpfs", node.directory]
-            subprocess.run(mount, check=True)
+            run("mount", "-t", "tmpfs", "-o", f"size={DISK_MIB}m", "tmpfs", node.directory)
         return nodes
 
     def write(self, client, keys, version):
@@ -74,12 +74,9 @@ class Scenario:
         assert client("HMGET", "hash", *keys) == [str(self.versions[key]) for key in keys]
         assert client("DBSIZE") == len(keys) + 1
 
-    def command(self, node, *words):
-        subprocess.run([node.program, "cluster", *words], env=node.env, check=True, timeout=600)
-
     def lead(self, nodes, node):
         """Makes a node the leader, so that it serves from its own prefix, and reads everything."""
-        self.command(node, "transfer-leader", node.env["FERRICSTORE_NODE_NAME"])
+        node.tool("cluster", "transfer-leader", node.name, timeout_s=600)
         assert node_with(nodes, "ferricstore_cluster_role", "leader") is node
         self.verify(node.connect())
 
@@ -93,10 +90,8 @@ class Scenario:
                 assert client("DEL", f"k{key}") == 1
                 del self.versions[key]
             assert client("WAIT", 2, 60_000) == 2
-            try:
-                raise AssertionError(f"GET returned {client('GET', 'k2')!r:.20}")
-            except Refused as error:
-                assert str(error).startswith("TRYAGAIN"), error
+            with pytest.raises(Refused, match="^TRYAGAIN"):
+                client("GET", "k2")
         finally:
             os.kill(minio, signal.SIGCONT)
         # The failed download is remembered for a moment, also if the bucket never counted as down.
@@ -113,7 +108,7 @@ class Scenario:
         node.launch()
         other = nodes[nodes.index(node) - 1]
         other.connect()
-        self.command(other, "replace", node.env["FERRICSTORE_NODE_NAME"])
+        other.tool("cluster", "replace", node.name, timeout_s=600)
 
     def run(self):
         nodes = [node.launch() for node in self.cluster()]
@@ -121,12 +116,10 @@ class Scenario:
         assert all(remote_mib(node) > DISK_MIB for node in nodes)
         self.outage(nodes)
         self.lead(nodes, nodes[1])
-        print("followers moved data to the bucket, and kept up during its outage", flush=True)
 
         self.replace(nodes, nodes[2])
         self.load(nodes, range(2, KEYS, 4), 2)
         self.lead(nodes, nodes[2])
-        print("a replaced node received more data than its disk holds", flush=True)
 
         wait_for_archive(leader_of(nodes))
         for node in nodes:
@@ -145,4 +138,3 @@ class Scenario:
         nodes[2].connect()
         self.lead(nodes, nodes[2])
         assert Client(nodes[0].port).info()["cloud_tier_foreign_segments"] == "0"
-        print("a restore into a small disk seeded a new cluster", flush=True)

@@ -18,7 +18,7 @@ import time
 import pytest
 from archive import copies, faults, small_disks
 from archive.servers import Site, leader_of, node_with, wait_for_archive
-from support import TIMEOUT_S, seed, wait_until
+from support import TIMEOUT_S, launch_all, seed, wait_until
 from support.machine import isolate_mounts, positive, prepare
 
 LIBRARY = "#!lua name=kept\nredis.register_function('answer', function() return 42 end)"
@@ -112,9 +112,7 @@ def expect_moments(site, archive, moments):
 
 def test_a_cluster_without_disks_is_restored_to_each_moment_and_archives_again(site, options):
     archive = f"{site.bucket}/cluster"
-    nodes = site.nodes("abc", archive=archive, archive_snapshot_interval=4)
-    for node in nodes:
-        node.launch()
+    nodes = launch_all(site.nodes("abc", archive=archive, archive_snapshot_interval=4))
     client = nodes[0].connect()
     create_values(client)
     wait_for_archive(leader_of(nodes))

@@ -218,7 +218,7 @@ def test_an_archive_needs_no_permission_to_delete(
         monkeypatch.setenv("FERRICSTORE_AZURE_SAS_TOKEN", sas_token("rcl"))
     node = server(archive=url).launch()
     wait_for_archive(node.connect())
-    wait_until("the log says so", lambda: "deleting is refused" in Path(node.log).read_text())
+    wait_until("the log says so", lambda: "deleting is refused" in node.output())
 
 
 @only_google
@@ -228,7 +228,7 @@ def test_a_tier_needs_no_permission_to_probe(cloud: Emulator, server: Servers) -
     client = node.connect()
     client.pipeline([("SET", number, f"{number:04}" * 25_000) for number in range(240)])
     wait_until("values are remote", lambda: int(client.info()["cloud_tier_remote_bytes"]))
-    wait_until("the log says so", lambda: "cannot test its bucket" in Path(node.log).read_text())
+    wait_until("the log says so", lambda: "cannot test its bucket" in node.output())
 
 
 def test_a_missing_bucket_is_not_an_empty_one(cloud: Emulator, refusal: Refusal) -> None:

@@ -73,7 +73,7 @@ def test_users_tokens_and_settings_are_replicated(cluster, tmp_path):
     for store in Path(node.directory).glob("store*"):
         shutil.rmtree(store)
     start(nodes, node)
-    node.tool("cluster", "transfer-leader", node.setting("node_name"))
+    node.tool("cluster", "transfer-leader", node.name)
     verify("second", "first")
 
     # A rolling restart with a new password.

@@ -96,7 +96,7 @@ def transfer(old, new, log):
     subscribe = ("-p", old.setting("sentinel_port"), "subscribe", "+switch-master")
     events = clients.start(log, "stdbuf", "-oL", "redis-cli", *subscribe)
     wait_until("redis-cli has subscribed", lambda: "switch-master" in events.output())
-    old.tool("cluster", "transfer-leader", new.setting("node_name"))
+    old.tool("cluster", "transfer-leader", new.name)
     event = rf"(?m)^mymaster {HOST} \d+ {HOST} {new.setting('sentinel_data_port')}$"
     wait_until("+switch-master is published", lambda: re.search(event, events.output()))
     events.kill()

@@ -366,7 +366,6 @@ def test_restores_to_each_second_of_moves():
     check("a removed group is not restored", os.listdir(f"{WORK}/latest"), ["group-0"])
     single = Server(PROGRAM, f"{WORK}/latest/group-0").launch()
     check("the first group has all data", contents(single.connect()), latest)
-    single.kill()
 
 
 def write_until(stop, source):

@@ -20,8 +20,14 @@ from collections import Counter
 from pathlib import Path
 
 import pytest
-from archive.servers import node_with
-from support import TIMEOUT_S, Process, form_cluster, launch_all, wait_until
+from support import (
+    TIMEOUT_S,
+    Process,
+    form_cluster,
+    launch_all,
+    leader_among,
+    wait_until,
+)
 from support.machine import isolate, positive, prepare
 
 HERE = Path(__file__).parent
@@ -137,10 +143,6 @@ def wait_for_progress(applications):
     goals = {it: it.calls + Counter(KINDS * CALLS_AS_PROGRESS) for it in applications}
     for it in applications:
         wait_until(f"all calls of {it.name} return", lambda it=it: it.has_made(goals[it]))
-
-
-def leader_among(nodes):
-    return node_with(nodes, "ferricstore_cluster_role", "leader")
 
 
 def wait_until_caught_up(node, leader):

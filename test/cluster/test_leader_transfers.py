@@ -52,7 +52,7 @@ def test_no_client_notices_a_change_of_leader(cluster, options, tmp_path):
 
     for number in range(1, options.transfers + 1):
         node = nodes[2 if options.restarts else (first + number) % 3]
-        node.tool("cluster", "transfer-leader", node.setting("node_name"))
+        node.tool("cluster", "transfer-leader", node.name)
         await_writes()
         if options.restarts:
             node.stop()

@@ -4,10 +4,8 @@ Valkey 9, as payloads and as files. Arguments go to pytest.
   scripts/check encodings
 """
 
-import subprocess
-
 import pytest
-from support import HOST, TIMEOUT_S, Refused, wait_until
+from support import HOST, Refused, wait_until
 
 # Where a listpack's header or back length, or an RDB length, takes another byte. A back length also
 # covers the header, of two or five bytes.
@@ -65,14 +63,6 @@ def differing(a, b, keys):
     return [key for key in keys if read(a, key) != read(b, key)]
 
 
-def tool(store, *words):
-    """Returns its messages."""
-    command = [store.program, *map(str, words)]
-    return subprocess.run(
-        command, env=store.env, check=True, timeout=TIMEOUT_S, stderr=subprocess.PIPE, text=True
-    ).stderr
-
-
 @pytest.fixture
 def peer(redis, reference):
     target, program = reference
@@ -90,7 +80,7 @@ def test_their_payloads_and_files_are_read(server, peer):
     assert differing(theirs, ours, keys) == []
     ours("FLUSHALL")
     theirs("SAVE")
-    tool(store, "import", "-p", store.port, peer.directory / "dump.rdb")
+    store.tool("import", "-p", store.port, peer.directory / "dump.rdb")
     assert differing(theirs, ours, keys) == []
 
 
@@ -99,7 +89,7 @@ def test_our_files_and_payloads_are_read(server, peer):
     ours = store.connect()
     keys = fill(ours)
     file = peer.directory / "dump.rdb"
-    messages = tool(store, "export", "-p", store.port, "--target", peer.target, file)
+    messages = store.tool("export", "-p", store.port, "--target", peer.target, file)
     # The releases of Redis 8 that would misread the file refuse it instead.
     assert ("can crash on 2 of the streams" in messages) == (peer.target != "redis8")
     theirs = peer.launch().connect()

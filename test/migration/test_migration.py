@@ -16,7 +16,7 @@ import time
 
 import pytest
 from servers import Node, Source, certificate, cluster, cut_over
-from support import Refused, free_port, run, seed, wait_until
+from support import Refused, free_port, leader_among, run, seed, wait_until
 from workload import MAX_SHORT_TTL_MS, Writer, fill
 
 PASSWORD = "source secret"
@@ -141,14 +141,8 @@ class Run:
     def cut_link(self):
         assert self.source.client()("CLIENT", "KILL", "TYPE", "replica") > 0, "no link to cut"
 
-    def leader(self):
-        role = lambda node: node.client().info("cluster").get("ferricstore_cluster_role", "leader")
-        return wait_until(
-            "a node leads", lambda: [it for it in self.nodes if role(it) == "leader"]
-        )[0]
-
     def kill_leader(self, meanwhile=lambda: None):
-        leader = self.leader()
+        leader = leader_among(self.nodes)
         leader.kill()
         meanwhile()
         leader.launch().connect()
@@ -180,7 +174,7 @@ class Run:
 
     def verify(self, *words):
         words = [*words, "--a-password", PASSWORD, f"127.0.0.1:{self.source.port}"]
-        return self.tool("verify", *words, f"127.0.0.1:{self.leader().port}")
+        return self.tool("verify", *words, f"127.0.0.1:{leader_among(self.nodes).port}")
 
     def finish(self):
         self.writer.stop()

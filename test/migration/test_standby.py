@@ -24,6 +24,7 @@ from support import (
     clients,
     form_cluster,
     launch_all,
+    leader_among,
     seed,
     wait_until,
 )
@@ -87,13 +88,7 @@ def job_count(client: Client) -> int:
 
 def by_role(nodes: list[Node]) -> list[Node]:
     """The leader comes first."""
-
-    def leads(node: Node) -> bool:
-        with suppress(OSError):
-            return node.client().info("cluster")["ferricstore_cluster_role"] == "leader"
-        return False
-
-    leader = wait_until("a node leads", lambda: next(filter(leads, nodes), None), interval=0.1)
+    leader = leader_among(nodes)
     return sorted(nodes, key=lambda node: node is not leader)
 
 

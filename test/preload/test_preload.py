@@ -24,6 +24,7 @@ from support import (
     Refused,
     Server,
     form_cluster,
+    launch_all,
     start_port_mapper,
     wait_until,
 )
@@ -207,14 +208,11 @@ def test_tracing_loads_nothing() -> None:
 
 def test_a_failover_loads_nothing() -> None:
     nodes = [Server(PROGRAM, os.path.abspath(f"node{it}")) for it in range(3)]
-    for node in form_cluster(nodes):
-        node.launch()
-    for node in nodes:
-        node.connect()
+    for node in launch_all(form_cluster(nodes)):
         await_log(node, "is ready")
     leader, *followers = nodes
     with nothing_loads("in a failover"):
-        run(f"{PROGRAM} cluster transfer-leader {leader.env['FERRICSTORE_NODE_NAME']}", leader)
+        run(f"{PROGRAM} cluster transfer-leader {leader.name}", leader)
         leader.kill()
         assert followers[0].connect()("SET", "key", "value") == "OK"
         assert "UNREACHABLE" in run(f"{PROGRAM} cluster status --json", followers[0])

@@ -37,6 +37,7 @@ from support import (
     Server,
     form_cluster,
     free_port,
+    leader_among,
     seed,
     wait_until,
 )
@@ -184,10 +185,7 @@ class Run:
         client("CONFIG", "SET", "maxmemory", 0)
 
     def kill_source(self) -> None:
-        def leads(node: Server) -> bool:
-            return node.client().info().get("ferricstore_cluster_role", "leader") == "leader"
-
-        leader = wait_until("a node leads", lambda: next(filter(leads, self.nodes), None))
+        leader = leader_among(self.nodes)
         client = leader.client()
         writer = self.begin_writing()
         tail = client.info("ferricstore")["log_tail"]
@@ -212,16 +210,8 @@ class Run:
         client("ACL", "SAVE")
         self.write()
         login = ["--masteruser", "copier", "--masterauth", "word"]
-        tls = [
-            "--tls-replication",
-            "yes",
-            "--replicaof",
-            self.source_host,
-            port,
-            "--tls-ca-cert-file",
-            cert,
-        ]
-        tls += ["--tls-cert-file", cert, "--tls-key-file", key]
+        tls = ["--tls-replication", "yes", "--replicaof", self.source_host, port]
+        tls += ["--tls-ca-cert-file", cert, "--tls-cert-file", cert, "--tls-key-file", key]
         for program, options in zip(self.programs, [tls, login, []]):
             self.replica(program, node, *options)
         faults = [self.cut_links, self.compact_behind_replicas, self.kill_source, self.evict]

@@ -4,7 +4,7 @@ import contextlib
 from concurrent.futures import ThreadPoolExecutor
 
 from archive.servers import node_with
-from support import Refused, wait_until
+from support import Refused, launch_all, wait_until
 
 WRITERS = 4
 WRITES_BEFORE_KILL = 50
@@ -50,9 +50,7 @@ def test_a_crash_loses_no_acknowledged_write(server):
 
 def test_a_failover_loses_no_acknowledged_write(cluster):
     # A busy machine must not cause an election of its own.
-    nodes = [node.launch() for node in cluster(election_ms=3000)]
-    for node in nodes:
-        node.connect()
+    nodes = launch_all(cluster(election_ms=3000))
     leader = node_with(nodes, "ferricstore_cluster_role", "leader")
     counts = kill_under_writes(leader)
 

@@ -4,13 +4,12 @@ import json
 import random
 import re
 import struct
-import subprocess
 import threading
 from pathlib import Path
 
 import pytest
 from archive.servers import wait_for_archive
-from support import TIMEOUT_S, Refused, form_cluster, wait_until
+from support import Refused, form_cluster, wait_until
 
 pytestmark = pytest.mark.erasure
 
@@ -139,7 +138,7 @@ def states(rows):
 
 
 def place_of(node):
-    return f"node {node.env['FERRICSTORE_NODE_NAME']}"
+    return f"node {node.name}"
 
 
 def leader_first(nodes):
@@ -168,10 +167,9 @@ def split(nodes, new):
     spec = form_cluster([new])[0].env["FERRICSTORE_CLUSTER_NODES"]
     new.configure(cluster_nodes=f"{nodes[0].env['FERRICSTORE_CLUSTER_NODES']},{spec}")
     new.launch()
-    wait_until("the node has started", lambda: "no cluster yet" in Path(new.log).read_text())
+    wait_until("the node has started", lambda: "no cluster yet" in new.output())
     for words in (["strict", "on"], ["split", spec, "--slots", "8192-16383", "--yes"]):
-        command = [new.program, "cluster", *words]
-        subprocess.run(command, env=nodes[0].env, check=True, timeout=TIMEOUT_S)
+        nodes[0].tool("cluster", *words)
 
 
 def test_two_groups_with_a_tier_erase_under_load_and_through_a_kill(cluster, server, tmp_path):

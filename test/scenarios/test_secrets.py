@@ -48,10 +48,6 @@ def tool(node, *words, status=0):
     return run(node.program, *words, env=node.env, status=status)
 
 
-def log_of(node):
-    return Path(node.log).read_text(encoding="utf-8")
-
-
 def tls_settings(days):
     key = ["-newkey", "rsa:2048", "-keyout", "tls.key", "-passout", f"pass:{SECRET}"]
     run("openssl", "req", "-x509", *key, "-days", days, "-subj", "/CN=test", "-out", "tls.pem")
@@ -90,7 +86,7 @@ def test_a_requested_dump_and_a_supervisors_report_have_no_secret_setting(cluste
     token = tool(node, "rpc", 'IO.write(System.get_env("RELEASE_CONTROL_TOKEN"))').stdout
     node.stop(signal.SIGUSR1)
 
-    assert SECRET not in shown + log_of(node)
+    assert SECRET not in shown + node.output()
     assert dump_has(node.directory)
     assert not dump_has(SECRET)
     assert not dump_has(token)
@@ -131,7 +127,7 @@ def test_a_call_over_distribution_has_no_cookie_among_its_arguments(server, tmp_
     code = f'Node.start(:"far@{FAR_HOST}"); Node.set_cookie(:"{SECRET}"); IO.puts("listens")'
     far.command = ["elixir", "--erl", loopback, "--cookie", "none", "--no-halt", "-e", code]
     far.launch()
-    wait_until("the node listens", lambda: "listens" in log_of(far))
+    wait_until("the node listens", lambda: "listens" in far.output())
 
     ask = ":erpc.call(hd(Node.list(:hidden)), :init, :get_arguments, [])"
     arguments = tool(caller, "rpc", f"IO.inspect({ask}, limit: :infinity)").stdout
@@ -193,7 +189,7 @@ def test_doctor_reports_the_certificate_in_use_or_else_the_one_on_disk(server):
     node = server(health_port=free_port(), **tls_settings(10))
     assert "certificate expires in 10.0 days" in tool(node, "doctor", status=None).stdout
     node.launch().connect()
-    wait_until("the log warns", lambda: "tls.pem expires on" in log_of(node))
+    wait_until("the log warns", lambda: "tls.pem expires on" in node.output())
     Path("tls.pem").write_text("half written", encoding="utf-8")
     assert "certificate expires in 10.0 days" in tool(node, "doctor", status=1).stdout
 
@@ -203,7 +199,7 @@ def test_doctor_suspects_the_cookie_of_a_new_node_that_its_peer_rejects(cluster)
     node.configure(cookie=OLD, health_port=free_port())
     peer.launch()
     node.launch()
-    wait_until("the peer rejects it", lambda: "rejected the handshake" in log_of(node))
+    wait_until("the peer rejects it", lambda: "rejected the handshake" in node.output())
     advice = "compare the nodes' FERRICSTORE_COOKIE"
     wait_until("doctor says so", lambda: advice in tool(node, "doctor", status=None).stdout)
 
@@ -257,7 +253,7 @@ def test_nodes_rotate_their_cookie_under_load_and_then_refuse_the_old_one(cluste
         await_ready(node)
     if groups == 2:
         added = [node.launch() for node in cluster(cluster_bootstrap="off", **settings)]
-        wait_until("the new nodes wait", lambda: all("no cluster" in log_of(it) for it in added))
+        wait_until("the new nodes wait", lambda: all("no cluster" in it.output() for it in added))
         listed = added[0].env["FERRICSTORE_CLUSTER_NODES"].split(",")
         tool(nodes[0], "cluster", "strict", "on")
         tool(nodes[0], "cluster", "split", "--yes", "--slots", "8192-16383", *listed)
@@ -284,5 +280,5 @@ def test_nodes_rotate_their_cookie_under_load_and_then_refuse_the_old_one(cluste
     stale.launch()
     for peer in nodes[1:3]:
         refusal = f":{peer.env['FERRICSTORE_CLUSTER_PORT']}: it rejected the handshake"
-        wait_until("the peer refuses the old cookie", lambda it=refusal: it in log_of(stale))
+        wait_until("the peer refuses the old cookie", lambda it=refusal: it in stale.output())
     tool(stale, "health", status=1)

@@ -1,7 +1,6 @@
 """An operator can still see a server while a script blocks it."""
 
 import socket
-from urllib.request import urlopen
 
 from support import HOST, encode, free_port, wait_until
 
@@ -9,8 +8,7 @@ ENDLESS_SCRIPT = "redis.call('GET', KEYS[1]) while true do end"
 
 
 def test_health_checks_metrics_and_info_answer_during_a_slow_script(server):
-    health_port = free_port()
-    store = server(health_port=health_port).launch()
+    store = server(health_port=free_port()).launch()
     admin = store.connect()
 
     def is_busy(*command):
@@ -21,8 +19,7 @@ def test_health_checks_metrics_and_info_answer_during_a_slow_script(server):
         script.sendall(encode(["EVAL", ENDLESS_SCRIPT, 1, "k"]))
         wait_until("the script has its key", lambda: is_busy("DEL", "k"))
         for path in ("health/live", "health/ready", "metrics"):
-            with urlopen(f"http://{HOST}:{health_port}/{path}") as response:
-                assert response.status == 200
+            assert store.http_get(f"/{path}") is not None
         assert is_busy("INFO")
         assert is_busy("MEMORY", "STATS")
         assert "redis_version" in admin.info("server")

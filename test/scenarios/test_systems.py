@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 from archive.servers import node_with
 from manual.pages import Page, matches
-from support import HOST, TIMEOUT_S, Process, encode, seed, wait_until
+from support import HOST, TIMEOUT_S, Process, encode, launch_all, seed, wait_until
 
 pytestmark = pytest.mark.systems
 
@@ -103,9 +103,7 @@ def election_ms():
 def site(cluster, election_ms, tmp_path):
     routes = subprocess.check_output(["ip", "-json", "route", "show", "table", "all"])
     assert {it["dev"] for it in json.loads(routes)} == {"lo"}, "use scripts/check systems"
-    nodes = [node.launch() for node in cluster(election_ms=election_ms)]
-    for node in nodes:
-        node.connect()
+    nodes = launch_all(cluster(election_ms=election_ms))
     return Site(nodes, tmp_path)
 
 

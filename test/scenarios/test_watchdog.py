@@ -4,7 +4,6 @@ import contextlib
 import os
 import re
 import socket
-from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import urlopen
 
@@ -39,10 +38,6 @@ def failure_of(node, path):
     return status == 503 and body
 
 
-def log_of(node):
-    return Path(node.log).read_text(encoding="utf-8")
-
-
 def send(node, *command):
     """Returns the connection, without waiting for the reply."""
     connection = socket.create_connection((HOST, node.port))
@@ -59,13 +54,13 @@ def test_a_stuck_server_names_the_holder_fails_its_probes_and_stops(server, kind
     with send(store, "DEBUG", "HANG", kind, FOR_EVER_S):
         reason = wait_until("it is not live", lambda: failure_of(store, "/health/live"))
         assert re.search(CAUSES[kind], reason)
-        assert re.search("the server is stuck.*" + CAUSES[kind], log_of(store))
+        assert re.search("the server is stuck.*" + CAUSES[kind], store.output())
         assert "stuck" in failure_of(store, "/health/ready")
         assert "\nferricstore_stuck 1\n" in get(store, "/metrics")[1]
         store.stop()
 
     assert store.process.returncode == 1
-    assert "a stuck server cannot close its store" in log_of(store)
+    assert "a stuck server cannot close its store" in store.output()
     assert store.launch().connect()("GET", "key") == "kept"
 
 
@@ -100,7 +95,7 @@ def test_a_cluster_serves_again_after_its_leader_is_stuck(cluster, kind):
     reader = next(node for node in nodes if node is not leader).connect()
     with send(leader, "DEBUG", "HANG", kind, FOR_EVER_S):
         # One of these reads waits on the leader, and has to move to the next one.
-        wait_until("it is stuck", lambda: reader("DBSIZE") and "is stuck" in log_of(leader))
+        wait_until("it is stuck", lambda: reader("DBSIZE") and "is stuck" in leader.output())
         stuck = wait_until("a node is not live", lambda: first_with("/health/live", 503))
         assert wait_until("a node leads", lambda: first_with("/health/leader", 200)) is not stuck
         others = [node for node in nodes if node is not stuck]
@@ -109,7 +104,7 @@ def test_a_cluster_serves_again_after_its_leader_is_stuck(cluster, kind):
             assert client("SET", "after", node.port) == "OK"
             assert client("GET", "before") == "1"
             assert get(node, "/health/live")[0] == 200
-        assert "disk" not in log_of(stuck).partition("the server is stuck")[2]
+        assert "disk" not in stuck.output().partition("the server is stuck")[2]
         stuck.kill()
 
     assert stuck.launch().connect()("GET", "after") == str(others[-1].port)
@@ -130,4 +125,4 @@ def test_scripts_pauses_and_blocked_clients_are_not_stuck(server):
     # The server's own timer ends the pause.
     admin("CLIENT", "PAUSE", 2000 * WATCHDOG_TIMEOUT_S, "WRITE")
     assert admin("SET", "k", 1) == "OK"
-    assert "stuck" not in log_of(store)
+    assert "stuck" not in store.output()

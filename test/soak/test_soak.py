@@ -55,7 +55,7 @@ def make_leader(node: Server) -> None:
     def transfer() -> bool:
         if not node.is_leader():
             # It is refused until a restarted node has caught up.
-            node.tool("cluster", "transfer-leader", node.setting("node_name"), status=None)
+            node.tool("cluster", "transfer-leader", node.name, status=None)
         return node.is_leader()
 
     wait_until(f"{node.directory} leads", transfer, 1)

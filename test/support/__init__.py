@@ -14,7 +14,7 @@ import socket
 import subprocess
 import sys
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import ClassVar
@@ -228,6 +228,10 @@ class Server(Process):
     def setting(self, name):
         return self.env[f"FERRICSTORE_{name.upper()}"]
 
+    @property
+    def name(self):
+        return self.setting("node_name")
+
     def tool(self, *words, **options):
         """Runs bin/ferricstore with this server's settings."""
         return run(self.program, *words, env=self.env, **options)
@@ -272,6 +276,17 @@ def launch_all(servers):
 def await_ready(nodes):
     for node in nodes:
         wait_until(f"{node.directory} is ready", node.is_ready, interval=0.1)
+
+
+def leader_among(nodes):
+    """Asks each node that can be reached for INFO. A single server counts as a leader."""
+
+    def leads(node):
+        with suppress(OSError):
+            return node.client().info().get("ferricstore_cluster_role", "leader") == "leader"
+        return False
+
+    return wait_until("a node leads", lambda: next(filter(leads, nodes), None))
 
 
 def await_leader(nodes):

@@ -13,6 +13,7 @@ from support import (
     TIMEOUT_S,
     Server,
     await_leader,
+    await_ready,
     form_cluster,
     free_port,
     run,
@@ -44,10 +45,6 @@ class Node(Server):
         self.log_start = os.path.getsize(self.log) if os.path.exists(self.log) else 0
         return self.launch()
 
-    @property
-    def name(self) -> str:
-        return self.env["FERRICSTORE_NODE_NAME"]
-
     def output(self) -> str:
         """What it has logged since its last start."""
         return Path(self.log).read_bytes()[self.log_start :].decode(errors="replace")
@@ -61,7 +58,7 @@ class Node(Server):
         return run((release or self.release).program, *arguments, env=self.env, status=status)
 
     def await_ready(self) -> None:
-        wait_until(f"{self.directory} is ready", self.is_ready, POLL_INTERVAL_S)
+        await_ready([self])
 
     def await_info(self, name: str, value: str) -> None:
         client = self.connect()
@@ -88,8 +85,7 @@ class Cluster:
             node.kill()
 
     def await_ready(self) -> None:
-        for node in self.nodes:
-            node.await_ready()
+        await_ready(self.nodes)
 
     def leader(self) -> Node:
         return await_leader(self.nodes)
