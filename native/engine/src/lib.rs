@@ -72,7 +72,7 @@ pub use store::access::{
     PinnedValue, Source, ValueInfo, Victim,
 };
 pub use store::access::{Exported, LargeValue, NumberedPage, PageImport};
-pub use store::access::{Gate, Label, MAX_UNDONE_STEPS, Restart, Role, Suspended};
+pub use store::access::{Gate, Label, MAX_UNDONE_STEPS, Memo, Restart, Role, Suspended};
 pub use store::access::{KeyList, MAX_HELD_KEYS, MAX_REWRITTEN, UsedKeys, is_small_change};
 pub use store::core::CLOCK_SETTLING_MS;
 pub use store::core::ReaderHold;

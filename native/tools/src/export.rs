@@ -152,7 +152,7 @@ pub(crate) fn run(args: &[OsString]) -> u8 {
         Err(Error::Unsupported(text)) => {
             eprintln!("ferricstore export: {text}");
             eprintln!(
-                "Choose another --target, add --modules if it has the JSON and Bloom modules, or \
+                "Choose another --target, add --modules if it has the modules for these types, or \
                  add --skip-unsupported to leave these out."
             );
             EXIT_UNSUPPORTED

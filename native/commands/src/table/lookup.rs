@@ -25,7 +25,7 @@ pub struct CommandEntry {
     pub spread: Spread,
     max_single_key_args: usize,
     flags: u32,
-    traits: u32,
+    traits: u64,
     subcommands: Range<usize>,
 }
 

@@ -108,6 +108,8 @@ pub enum Trait {
     WaitsForReplicas,
     /// Has options with patterns that name further keys.
     HasKeyPatterns,
+    /// May use further keys, which the values of its keys name.
+    FollowsLinks,
     /// Selects the database of the following commands.
     Selects,
     /// May take its keys to another database or server.
@@ -128,6 +130,8 @@ pub enum Trait {
     DependsOnAllKeys,
     /// Returns data from a search index, and the same data again until a document changes.
     QueriesIndex,
+    /// Finds its keys by their values.
+    FindsKeys,
     /// Reads or changes the access statistics of keys, which only a leader has.
     UsesAccessStats,
     /// Needs the store's files, also on a follower.

@@ -717,7 +717,7 @@ fn a_single_server_raises_the_format_and_its_store_keeps_it_in_a_cluster() {
     assert_eq!(stored_format(&node.io), 4);
     let single = Engine::open(Options { shards: SHARDS, ..quiet(Arc::new(node.io.clone())) });
     let single = single.expect("open");
-    assert_eq!((single.format(), stored_format(&node.io)), (Format::V6, 6));
+    assert_eq!((single.format(), stored_format(&node.io)), (Format::V7, 6));
     single.close().expect("closed");
     assert_eq!(stored_format(&Node::open(node.io, None, None).io), 6);
 }

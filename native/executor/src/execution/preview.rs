@@ -68,6 +68,7 @@ impl<'a> Step<'a> {
     fn used_keys(&self) -> Option<Args<'_>> {
         let uses_others = self.entry.is(Trait::RunsScript)
             || self.entry.is(Trait::HasKeyPatterns)
+            || self.entry.is(Trait::FollowsLinks)
             || self.entry.is(Trait::Wraps)
             || self.keys.is_empty() && !self.entry.has(Flag::Pubsub);
         (!uses_others).then_some(&self.keys)
@@ -83,6 +84,8 @@ impl<'a> Step<'a> {
         let has_pattern = || self.args[2..].iter().any(|arg| arg.contains(&b'*'));
         !self.is_write()
             && (self.entry.is(Trait::QueriesIndex)
+                || self.entry.is(Trait::FindsKeys)
+                || self.entry.is(Trait::FollowsLinks)
                 || self.entry.is(Trait::RunsScript)
                 // As in Redis, a change of a consumer group breaks no watch.
                 || matches!(self.entry.full_name.as_str(), "xpending" | "xinfo|groups")
@@ -112,8 +115,9 @@ pub fn preview(ctx: &mut Context<'_, '_>, step: &Step<'_>, kept: usize) -> Outco
     } else if step.entry.is(Trait::Wraps) {
         count::refresh(ctx);
     }
-    previews.needs_all_shards |=
-        step.entry.is(Trait::ListsKeys) || step.entry.is(Trait::QueriesIndex);
+    previews.needs_all_shards |= [Trait::ListsKeys, Trait::QueriesIndex, Trait::FindsKeys]
+        .into_iter()
+        .any(|it| step.entry.is(it));
     let (before, mark) = (ctx.caller.session.checkpoint(), ctx.reply.len());
     // With fewer, they were previewed under another leader.
     let is_complete = previews.writes.len() == kept;
@@ -191,7 +195,8 @@ fn attempt(
     let (mark, written) = (ctx.reply.len(), ctx.access.pending_bytes());
     if let Err(fault) = run(ctx, choices, step.entry, step.args) {
         // Otherwise each key on disk would have all earlier writes repeated.
-        let is_intact = ctx.access.pending_bytes() == written && step.used_keys().is_some();
+        let is_intact = ctx.access.pending_bytes() == written
+            && (step.used_keys().is_some() || step.entry.is(Trait::FollowsLinks));
         if sees_writes && is_intact && matches!(fault, Fault::Rerun(Rerun::Cold | Rerun::Long)) {
             previews.effects = Some((ctx.access.suspend_writes()?, previews.writes.len()));
         }

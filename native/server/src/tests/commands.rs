@@ -38,7 +38,9 @@ fn hello_in_both_protocols() {
     };
     let modules = |map: &str| {
         let search = module(map, "$6\r\nsearch").replace("20600", "21005");
-        ["*3\r\n", &module(map, "$2\r\nbf"), &module(map, "$6\r\nReJSON"), &search].concat()
+        let series = module(map, "$10\r\ntimeseries").replace("20600", "11202");
+        ["*4\r\n", &module(map, "$2\r\nbf"), &module(map, "$6\r\nReJSON"), &search, &series]
+            .concat()
     };
     let resp3 = format!("%7\r\n{fields}:3\r\n{rest}{}", modules("%4"));
     let resp2 = format!("*14\r\n{fields}:2\r\n{rest}{}", modules("*8"));
@@ -354,7 +356,7 @@ fn a_server_without_a_cluster() {
 fn clients_find_the_modules_they_look_for() {
     let mut fixture = Fixture::new();
     let (list, hello) = (fixture.run("MODULE LIST"), fixture.run("HELLO"));
-    assert!(list.starts_with("*3\r\n*8\r\n$4\r\nname\r\n$2\r\nbf\r\n$3\r\nver\r\n:20600\r\n"));
+    assert!(list.starts_with("*4\r\n*8\r\n$4\r\nname\r\n$2\r\nbf\r\n$3\r\nver\r\n:20600\r\n"));
     assert!(hello.ends_with(&format!("$7\r\nmodules\r\n{list}")));
     let info = fixture.run("INFO modules");
     assert!(info.contains("module:name=ReJSON,ver=20600,"), "{info}");

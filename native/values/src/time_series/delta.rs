@@ -195,6 +195,8 @@ impl Series {
             Step::Put(sample, _) => {
                 if self.precedes(sample.time_ms) {
                     self.rules.iter_mut().for_each(|rule| rule.add(sample));
+                } else {
+                    self.rules.iter_mut().for_each(|rule| rule.replace(sample));
                 }
                 self.samples.put(sample)?;
             }

@@ -47,6 +47,8 @@ pub struct Editor {
     series: Series,
     delta: Vec<u8>,
     derived: Vec<(Name, Derived)>,
+    /// By the rule's index: the time of a late sample whose bucket has yet to be computed again.
+    uncorrected: Vec<Option<u64>>,
     has_redefined: bool,
 }
 
@@ -88,7 +90,8 @@ impl Series {
 impl Editor {
     /// Begins with a snapshot.
     pub fn new(series: Series) -> Editor {
-        Editor { series, delta: Vec::new(), derived: Vec::new(), has_redefined: false }
+        let (delta, derived, uncorrected) = Default::default();
+        Editor { series, delta, derived, uncorrected, has_redefined: false }
     }
 
     /// The series with the changes so far.
@@ -122,7 +125,8 @@ impl Editor {
         self.series.take_step(step)
     }
 
-    /// Adds a sample under the series's rules. `policy` replaces its duplicate policy.
+    /// Adds a sample under the series's rules. `policy` replaces its duplicate policy. Late samples
+    /// of one bucket share a correction, so the last call needs [`Editor::settle`] after it.
     ///
     /// # Errors
     /// A page cannot be read, or the work has reached its limit. The editor is then of no use.
@@ -138,7 +142,8 @@ impl Editor {
             return Ok(Addition::Ignored(newest.time_ms));
         }
         if series.precedes(sample.time_ms) {
-            for rule in &series.rules {
+            self.settle(reading)?;
+            for rule in &self.series.rules {
                 let result = rule.result_before(sample).map(Derived::Closed);
                 self.derived.extend(result.map(|it| (rule.destination.clone(), it)));
             }
@@ -146,13 +151,46 @@ impl Editor {
             return Ok(Addition::Stored);
         }
         let policy = policy.or(series.settings.duplicate_policy).unwrap_or(DuplicatePolicy::Block);
+        self.settle_all_but(Some(sample.time_ms), reading)?;
         let addition = self.put(sample, policy, reading)?;
-        if addition == Addition::Stored {
-            for at in 0..self.series.rules.len() {
-                self.correct(at, sample.time_ms, reading)?;
+        for (at, rule) in self.series.rules.iter().enumerate() {
+            if addition == Addition::Stored && !rule.can_replace(sample.time_ms) {
+                self.uncorrected.resize(self.series.rules.len(), None);
+                self.uncorrected[at] = Some(sample.time_ms);
             }
         }
         Ok(addition)
+    }
+
+    /// Whether [`Editor::settle`] may have work.
+    pub fn has_late_samples(&self) -> bool {
+        !self.uncorrected.is_empty()
+    }
+
+    /// Corrects the rules for the late samples so far.
+    ///
+    /// # Errors
+    /// As for [`Editor::add`].
+    pub fn settle(&mut self, reading: &mut Reading<'_>) -> Result<(), PageFault> {
+        self.settle_all_but(None, reading)?;
+        self.uncorrected.clear();
+        Ok(())
+    }
+
+    /// Leaves out the buckets of `next_ms`, which are about to change again.
+    fn settle_all_but(
+        &mut self,
+        next_ms: Option<u64>,
+        reading: &mut Reading<'_>,
+    ) -> Result<(), PageFault> {
+        for at in 0..self.uncorrected.len() {
+            let buckets = self.series.rules[at].downsampling.buckets;
+            let is_due = |late: &mut u64| next_ms.is_none_or(|it| !buckets.of(*late).contains(it));
+            if let Some(time_ms) = self.uncorrected[at].take_if(is_due) {
+                self.correct(at, time_ms, reading)?;
+            }
+        }
+        Ok(())
     }
 
     /// Makes the change of the rule that derives this series.
@@ -178,6 +216,7 @@ impl Editor {
         if span.is_empty() {
             return Ok(0);
         }
+        let retained = self.series.retained();
         let count = self.remove(span, reading)?;
         for at in 0..self.series.rules.len() {
             let rule = &self.series.rules[at];
@@ -186,12 +225,16 @@ impl Editor {
             let last = buckets.of(span.to_ms);
             let open = self.series.newest().map(|it| buckets.of(it.time_ms));
             let was_open = buckets.of(newest.time_ms);
-            // An older bucket may be the open one again.
-            let from_ms = open.map_or(first.from_ms, |open| open.from_ms.min(first.from_ms));
+            // An older bucket may be the open one again. If it has lost samples to the retention,
+            // it stays closed, because only its result still counts them.
+            let open = open.filter(|open| open.from_ms >= retained.from_ms);
+            let reopened = open.filter(|open| open.from_ms < first.from_ms);
             let closed = was_open.beyond(Order::Descending);
-            let removed = Span { from_ms, to_ms: last.from_ms }.within(closed);
-            if !removed.is_empty() {
-                self.derived.push((rule.destination.clone(), Derived::Removed(removed)));
+            let deleted = Span { from_ms: first.from_ms, to_ms: last.from_ms }.within(closed);
+            for removed in reopened.map(|it| Span::at(it.from_ms)).into_iter().chain([deleted]) {
+                if !removed.is_empty() {
+                    self.derived.push((rule.destination.clone(), Derived::Removed(removed)));
+                }
             }
             let Some(open) = open else {
                 self.take_step(Step::SetBucket(at, None))?;
@@ -296,10 +339,11 @@ impl Editor {
         Ok(count)
     }
 
-    /// Removes the expired samples that the first part still has.
+    /// Removes the expired samples that the first part still has. A copy of the series may have
+    /// some although this one has none, so the step is always made.
     pub(super) fn purge(&mut self, reading: &mut Reading<'_>) -> Result<(), PageFault> {
         let expired = self.series.retained().beyond(Order::Descending);
-        if self.series.chunks().next().is_some_and(|(first, _)| expired.contains(first.first_ms)) {
+        if !expired.is_empty() {
             self.cut_at(expired, reading)?;
             self.take_step(Step::Purge(expired))?;
         }
@@ -356,11 +400,16 @@ impl Editor {
         };
         let mut totals = Accumulator::entering(span.from_ms, neighbor(Order::Descending)?);
         let next = neighbor(Order::Ascending)?;
-        let mut cursor = Cursor::new(series, span, Order::Ascending);
-        let uses_summaries = aggregator.needs_only_summaries();
-        cursor.add_to(&mut totals, span, uses_summaries, (series, filter), reading)?;
-        let bucket = Bucket { span, totals };
-        if series.newest().is_some_and(|newest| span.contains(newest.time_ms)) {
+        let newest = series.newest().filter(|newest| span.contains(newest.time_ms));
+        let before =
+            newest.map_or(span, |it| span.within(Span::at(it.time_ms).beyond(Order::Descending)));
+        if !before.is_empty() {
+            let mut cursor = Cursor::new(series, before, Order::Ascending);
+            let uses_summaries = aggregator.needs_only_summaries();
+            cursor.add_to(&mut totals, before, uses_summaries, (series, filter), reading)?;
+        }
+        let bucket = Bucket { span, earlier: totals, newest };
+        if newest.is_some() {
             return Ok(self.take_step(Step::SetBucket(at, Some(bucket)))?);
         }
         let result = rule.downsampling.result(&bucket, next);

@@ -37,7 +37,7 @@ impl Downsampling {
 
     /// The sample for a bucket, if it has any that count. `next` is the first sample after it.
     pub(super) fn result(&self, bucket: &Bucket, next: Option<Sample>) -> Option<Sample> {
-        let Bucket { span, totals } = bucket;
+        let (span, totals) = (bucket.span, bucket.totals());
         let value = match self.aggregator {
             Aggregator::Twa => totals.weighted_average(span.to_ms + 1, next),
             other => totals.result(other),
@@ -51,16 +51,27 @@ impl Downsampling {
 pub struct Bucket {
     /// Its times.
     pub span: Span,
-    /// Its samples.
-    pub totals: Accumulator,
+    /// Its samples but for `newest`.
+    pub earlier: Accumulator,
+    /// The source's newest sample. Kept apart, because a counter replaces it again and again.
+    pub newest: Option<Sample>,
 }
 
 impl Bucket {
+    /// All its samples.
+    pub fn totals(&self) -> Accumulator {
+        let mut totals = self.earlier;
+        self.newest.into_iter().for_each(|sample| totals.add(sample));
+        totals
+    }
+
     pub(super) fn put(bucket: Option<&Bucket>, out: &mut Vec<u8>) {
         out.push(bucket.is_some().into());
-        if let Some(Bucket { span, totals }) = bucket {
+        if let Some(Bucket { span, earlier, newest }) = bucket {
             span.put(out);
-            totals.put(out);
+            earlier.put(out);
+            out.push(newest.is_some().into());
+            newest.iter().for_each(|sample| sample.put(out));
         }
     }
 
@@ -72,7 +83,9 @@ impl Bucket {
         if span.from_ms > MAX_TIME_MS {
             return Err(Malformed);
         }
-        Ok(Some(Bucket { span, totals: Accumulator::read(input)? }))
+        let earlier = Accumulator::read(input)?;
+        let newest = (input.byte()? != 0).then(|| Sample::read(input)).transpose()?;
+        Ok(Some(Bucket { span, earlier, newest }))
     }
 }
 
@@ -112,12 +125,25 @@ impl Rule {
             Some(open) if sample.time_ms <= open.span.to_ms => open,
             closed => {
                 let span = self.downsampling.buckets.of(sample.time_ms);
-                let previous = closed.and_then(|it| it.totals.latest);
-                closed
-                    .insert(Bucket { span, totals: Accumulator::entering(span.from_ms, previous) })
+                let previous = closed.and_then(|it| it.totals().latest);
+                let earlier = Accumulator::entering(span.from_ms, previous);
+                closed.insert(Bucket { span, earlier, newest: None })
             }
         };
-        open.totals.add(sample);
+        if let Some(previous) = open.newest.replace(sample) {
+            open.earlier.add(previous);
+        }
+    }
+
+    /// Whether [`Rule::replace`] would take a sample of this time.
+    pub(super) fn can_replace(&self, time_ms: u64) -> bool {
+        self.open.as_ref().and_then(|open| open.newest).is_some_and(|it| it.time_ms == time_ms)
+    }
+
+    /// Takes a new value of the source's newest sample, and ignores other samples.
+    pub(super) fn replace(&mut self, sample: Sample) {
+        let newest = self.open.as_mut().and_then(|open| open.newest.as_mut());
+        newest.filter(|it| it.time_ms == sample.time_ms).into_iter().for_each(|it| *it = sample);
     }
 
     pub(super) fn put(&self, out: &mut Vec<u8>) {

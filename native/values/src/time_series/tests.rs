@@ -60,7 +60,7 @@ impl Stored {
     fn spill(&mut self, len: usize) {
         let request = self.request(len);
         let page = self.series.spill(request);
-        for page in page.or_else(|| self.series.merge(request, &mut self.pages).unwrap()) {
+        if let Some(page) = page.or_else(|| self.series.merge(request, &mut self.pages).unwrap()) {
             self.series.apply(&page.delta).unwrap();
             self.pages.by_number.insert(request.id.number, page.bytes);
         }
@@ -228,6 +228,7 @@ fn edits_match_a_model_wherever_the_samples_are() {
                             assert_eq!(added == Ok(Addition::Expired), is_expired);
                             *model.entry(time_ms).or_default() += sample.value;
                         }
+                        editor.settle(reading).unwrap();
                     };
                     copies[0].edit(add).1
                 }

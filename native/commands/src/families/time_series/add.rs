@@ -135,7 +135,9 @@ impl Single<'_> {
             let time_ms = self.time_ms.unwrap_or_else(|| locked.now_ms());
             let (sample, policy) = (self.intention)(changes.series(at).newest(), time_ms)?;
             let time_ms = changes.edit(&lookup, locked, |changes, reading| {
-                changes.add(at, (sample, policy), self.event, reading)?
+                let reply = changes.add(at, (sample, policy), self.event, reading)?;
+                changes.settle(reading)?;
+                reply
             })?;
             changes.commit(locked, ctx.events, Vec::new()).map(|()| time_ms)
         })?;
@@ -161,7 +163,8 @@ fn append(locked: &mut Locked<'_, '_>, key: Key<'_>, meta: Meta, sample: Sample)
 }
 
 impl Changes {
-    /// Adds a sample with all that it derives. The inner result is the reply for it.
+    /// Adds a sample with all that it derives, up to [`Changes::settle`]. The inner result is the
+    /// reply for it.
     fn add(
         &mut self,
         at: usize,
@@ -178,9 +181,16 @@ impl Changes {
             "ERR TSDB: Error at upsert, MIN, MAX and SUM cannot combine NaN with a number",
         );
         let applied = policy.or(self.series(at).settings().duplicate_policy);
-        Ok(match self.editor(at).add(sample, policy, reading)? {
+        if self.series(at).source().is_some() {
+            self.settle(reading)?;
+        }
+        let addition = self.editor(at).add(sample, policy, reading)?;
+        self.derive(at, reading)?;
+        if self.editor(at).has_late_samples() {
+            self.unsettled.insert(at);
+        }
+        Ok(match addition {
             Addition::Stored => {
-                self.derive(at, reading)?;
                 self.note(event, at);
                 Ok(sample.time_ms)
             }
@@ -230,6 +240,7 @@ pub(super) fn madd(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
                     Err(refusal) => Err(refusal),
                 });
             }
+            changes.settle(reading)?;
             Ok(replies)
         })?;
         changes.commit(locked, ctx.events, Vec::new()).map(|()| replies)

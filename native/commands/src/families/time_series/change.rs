@@ -1,14 +1,14 @@
 //! Changes several series in one write: those that a command names, and their rules' destinations.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ferric_engine::{Keep, Key, Locked, Meta};
 use ferric_values::ValueChange;
 use ferric_values::page::PageFault;
-use ferric_values::time_series::{Derived, Editor, Name, Reading, Series, Step};
+use ferric_values::time_series::{Derived, Editor, Name, Reading, Series};
 use smallvec::SmallVec;
 
-use super::links::{Links, check_slots, is_series, permit};
+use super::links::{Links, is_series, permit};
 use super::{MAX_SAMPLES, reading};
 use crate::context::{Args, Caller, Context};
 use crate::fault::{Fault, Outcome};
@@ -34,11 +34,14 @@ pub(super) struct Changes {
     by_name: BTreeMap<Name, usize>,
     /// Keyspace events, with the index of their series.
     events: Vec<(&'static str, usize)>,
+    /// The series whose rules have yet to be corrected for late samples.
+    pub unsettled: BTreeSet<usize>,
 }
 
 impl Changes {
     pub(super) fn new(links: Links) -> Changes {
-        Changes { links, members: Vec::new(), by_name: BTreeMap::new(), events: Vec::new() }
+        let (members, by_name, events, unsettled) = Default::default();
+        Changes { links, members, by_name, events, unsettled }
     }
 
     /// The index of a key's series, which is added if necessary. `None` if it has none.
@@ -75,16 +78,13 @@ impl Changes {
         }
         let name = name.clone();
         let series = editor.series().clone();
-        if series.source().is_some() && self.links.source(locked, (&name, &series))?.is_none() {
-            self.editor(at).take_step(Step::SetSource(None))?;
+        for step in self.links.removals(locked, (&name, &series))? {
+            self.editor(at).take_step(step)?;
         }
-        for rule in series.rules() {
-            if self.links.destination(locked, (&name, &series), &rule.destination)?.is_some() {
-                let key = self.links.key(locked, &rule.destination);
-                self.include(&lookup.again(), locked, &key)?;
-            } else {
-                self.editor(at).take_step(Step::RemoveRule(&rule.destination))?;
-            }
+        for rule in 0..self.series(at).rules().len() {
+            let destination = self.series(at).rules()[rule].destination.clone();
+            let key = self.links.key(locked, &destination);
+            self.include(&lookup.again(), locked, &key)?;
         }
         Ok(())
     }
@@ -97,9 +97,6 @@ impl Changes {
         (caller, args): (&dyn Caller, Args<'_>),
         at: usize,
     ) -> Outcome {
-        if self.links.has_groups {
-            check_slots(self.series(at), &self.members[at].name)?;
-        }
         self.follow_links(lookup, locked, at)?;
         let mut rules = self.series(at).rules().iter();
         rules.try_for_each(|rule| permit(caller, args, &rule.destination, true))
@@ -129,6 +126,15 @@ impl Changes {
             if matches!(change, Derived::Closed(_)) {
                 self.note("ts.add:dest", destination);
             }
+        }
+        Ok(())
+    }
+
+    /// Makes the corrections that late samples have left open.
+    pub(super) fn settle(&mut self, reading: &mut Reading<'_>) -> Result<(), PageFault> {
+        while let Some(at) = self.unsettled.pop_first() {
+            self.editor(at).settle(reading)?;
+            self.derive(at, reading)?;
         }
         Ok(())
     }

@@ -35,7 +35,7 @@ pub(super) fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let has_source = links.source(locked, (key.bytes, &series))?.is_some();
         let mut rules = Vec::new();
         for rule in series.rules() {
-            let destination = links.destination(locked, (key.bytes, &series), &rule.destination)?;
+            let destination = links.destination(locked, key.bytes, &rule.destination)?;
             let is_shown =
                 destination.is_some() || links.is_out_of_reach(key.bytes, &rule.destination);
             rules.extend(is_shown.then_some(rule));

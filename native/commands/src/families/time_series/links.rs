@@ -6,9 +6,9 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use ferric_engine::{Access, Key, Locked, ReadError};
+use ferric_engine::{Access, Key, Locked, Op, ReadError};
 use ferric_values::Kind;
-use ferric_values::time_series::{Name, Sample, Series, is_linked};
+use ferric_values::time_series::{Name, Rule, Sample, Series, Step, is_linked};
 
 use crate::context::{Args, Caller, Context};
 use crate::fault::{Fault, Outcome, Rerun};
@@ -16,6 +16,8 @@ use crate::slot::{shard_of, slot_of};
 
 /// How often the links may turn out to have changed before the command starts again.
 const MAX_ATTEMPTS: usize = 8;
+/// Maximum other ends of a command on a normal scheduler.
+const MAX_INLINE_ENDS: usize = 256;
 
 pub(super) const ACROSS_SLOTS: Fault = Fault::error(
     "CROSSSLOT the two keys of a rule need the same slot in a sharded cluster; give them the same \
@@ -24,9 +26,11 @@ pub(super) const ACROSS_SLOTS: Fault = Fault::error(
 
 /// Whether a rule from one series to another is in force.
 pub fn is_in_force(source: (&[u8], &Series), destination: (&[u8], &Series)) -> bool {
-    source.0 != destination.0
-        && destination.1.source().is_some_and(|name| **name == *source.0)
-        && source.1.rule_for(destination.0).is_some()
+    names_source(destination, source.0) && source.1.rule_for(destination.0).is_some()
+}
+
+fn names_source((own, series): (&[u8], &Series), source: &[u8]) -> bool {
+    own != source && series.source().is_some_and(|name| **name == *source)
 }
 
 /// Whether a series of this key has a rule whose destination has another slot.
@@ -60,19 +64,22 @@ pub(super) fn permit(
 pub(super) struct Links {
     db: u16,
     shards: u16,
+    is_long: bool,
     pub has_groups: bool,
 }
 
 impl Links {
     pub(super) fn new<C: Caller + ?Sized>(ctx: &Context<'_, '_, C>) -> Links {
-        Links { db: ctx.db, shards: ctx.shards, has_groups: ctx.caller.has_groups() }
+        let has_groups = ctx.caller.has_groups();
+        Links { db: ctx.db, shards: ctx.shards, is_long: ctx.long, has_groups }
     }
 
     pub(super) fn key<'k>(self, locked: &Locked<'_, '_>, name: &'k [u8]) -> Key<'k> {
         locked.key(self.db, shard_of(name, self.shards), name)
     }
 
-    /// Whether another group may have the one key, if this group has the other.
+    /// Whether another group may have the one key, if this group has the other. Such a rule is not
+    /// in force, or the cluster would not have been split.
     pub(super) fn is_out_of_reach(self, one: &[u8], other: &[u8]) -> bool {
         self.has_groups && slot_of(one) != slot_of(other)
     }
@@ -95,6 +102,9 @@ impl Links {
                 if let Some(entry) = locked.peek(key)?.filter(|entry| is_linked(entry.meta)) {
                     let series = Series::of(entry)?;
                     unknown.extend(series.links().filter(|it| !known.contains(*it)).cloned());
+                }
+                if !self.is_long && known.len() + unknown.len() > MAX_INLINE_ENDS {
+                    return Err(Fault::Rerun(Rerun::Long));
                 }
             }
             if unknown.is_empty() {
@@ -124,15 +134,15 @@ impl Links {
         Ok(locked.peek(&key)?.map(Series::of).transpose()?)
     }
 
-    /// A snapshot of a rule's destination, if the rule is in force.
+    /// A snapshot of the destination of one of the source's rules, if that is in force.
     pub(super) fn destination(
         self,
         locked: &mut Locked<'_, '_>,
-        source: (&[u8], &Series),
+        source: &[u8],
         name: &[u8],
     ) -> Result<Option<Series>, Fault> {
-        let found = self.other_end(locked, source.0, name)?;
-        Ok(found.filter(|it| is_in_force(source, (name, it))).map(Cow::into_owned))
+        let found = self.other_end(locked, source, name)?;
+        Ok(found.filter(|it| names_source((name, it), source)).map(Cow::into_owned))
     }
 
     /// A snapshot of the series from which a rule in force derives this one.
@@ -144,6 +154,25 @@ impl Links {
         let Some(name) = destination.1.source() else { return Ok(None) };
         let found = self.other_end(locked, destination.0, name)?;
         Ok(found.filter(|it| is_in_force((name, it), destination)).map(Cow::into_owned))
+    }
+
+    /// The steps that remove those of a series's links that are not in force.
+    pub(super) fn removals<'s>(
+        self,
+        locked: &mut Locked<'_, '_>,
+        (name, series): (&[u8], &'s Series),
+    ) -> Result<Vec<Step<'s>>, Fault> {
+        let mut steps = Vec::new();
+        if series.source().is_some() && self.source(locked, (name, series))?.is_none() {
+            steps.push(Step::SetSource(None));
+        }
+        for Rule { destination, .. } in series.rules() {
+            let found = self.other_end(locked, name, destination)?;
+            if !found.is_some_and(|it| names_source((destination, &it), name)) {
+                steps.push(Step::RemoveRule(destination));
+            }
+        }
+        Ok(steps)
     }
 
     /// The result so far of the open bucket of the rule that derives a series.
@@ -160,6 +189,28 @@ impl Links {
         permit(caller, args, name, false)?;
         Ok(source.rule_for(destination.0).and_then(|rule| rule.latest()))
     }
+}
+
+/// Removes the links of a series that are not in force, which have the names of deleted keys.
+///
+/// # Errors
+/// A key cannot be read now, or the store cannot be written.
+pub fn remove_dead_links(access: &mut Access<'_>, db: u16, shards: u16, name: &[u8]) -> Outcome {
+    let links = Links { db, shards, is_long: true, has_groups: false };
+    let key = access.key(db, shard_of(name, shards), name);
+    links.lock(access, &[key], |locked| {
+        let Some(entry) = locked.peek(&key)?.filter(|it| is_linked(it.meta)) else { return Ok(()) };
+        let (meta, series) = (entry.meta, Series::of(entry)?.into_owned());
+        let (mut after, mut delta) = (series.clone(), Vec::new());
+        for step in links.removals(locked, (name, &series))? {
+            step.put(&mut delta);
+            after.take_step(step)?;
+        }
+        if !delta.is_empty() {
+            locked.write(&[Op::Patch { key, meta: after.meta(meta), delta: &delta }])?;
+        }
+        Ok(())
+    })
 }
 
 pub(super) fn is_series(locked: &mut Locked<'_, '_>, key: &Key<'_>) -> Result<bool, ReadError> {

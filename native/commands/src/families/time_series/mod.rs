@@ -23,11 +23,11 @@ use ferric_values::time_series::{Reading, Series};
 use super::key_specs::{counted_keys, key, key_at, keys_every};
 use crate::fault::{Fault, Rerun};
 use crate::stored::Lookup;
-use crate::table::{Command, Flag};
+use crate::table::{Command, Flag, Trait};
 
 pub use change::repeat;
 pub use describe::describe;
-pub use links::{check_slots, has_rule_across_slots, is_in_force};
+pub use links::{check_slots, has_rule_across_slots, is_in_force, remove_dead_links};
 pub use matcher::Matchers;
 pub(crate) use rules::rename;
 
@@ -46,6 +46,7 @@ const READ: Command = Command {
     flags: &[Flag::Readonly],
     categories: &["timeseries", "read", "slow"],
     keys: &[key(&["RO", "access"])],
+    traits: &[Trait::FollowsLinks],
     group: "timeseries",
     since: "1.0.0",
     complexity: "O(log(N)+M) with N samples in the series and M in the range",
@@ -61,6 +62,9 @@ const READ_FAST: Command = Command {
 };
 
 const UPDATED: &[&str] = &["RW", "access", "update"];
+
+/// A sensor may be allowed to write only.
+const ADDED_TO: &[&str] = &["RW", "update"];
 
 const WRITE: Command = Command {
     flags: &[Flag::Write, Flag::DenyOom],
@@ -108,6 +112,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "ts.add",
+        keys: &[key(ADDED_TO)],
         arity: -4,
         summary: "Adds a sample to a time series, and creates that if necessary.",
         handler: Some(add::add),
@@ -116,7 +121,7 @@ pub static COMMANDS: &[Command] = &[
     Command {
         name: "ts.madd",
         arity: -4,
-        keys: &[keys_every(UPDATED, 3)],
+        keys: &[keys_every(ADDED_TO, 3)],
         summary: "Adds samples to existing time series.",
         complexity: "That of TS.ADD for each sample",
         handler: Some(add::madd),

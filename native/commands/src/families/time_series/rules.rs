@@ -83,7 +83,7 @@ pub(super) fn delete(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     links.lock(ctx.access, &[key], |locked| {
         let series = existing(locked.peek(&key)?)?.into_owned();
         series.rule_for(args[2]).ok_or(NO_RULE)?;
-        let is_in_force = links.destination(locked, (args[1], &series), args[2])?.is_some();
+        let is_in_force = links.destination(locked, args[1], args[2])?.is_some();
         if !is_in_force && !links.is_out_of_reach(args[1], args[2]) {
             return Err(NO_RULE);
         }
@@ -143,7 +143,7 @@ pub(crate) fn rename(
             }
         }
         for name in before.rules().iter().map(|rule| &rule.destination) {
-            let destination = links.destination(locked, (old.bytes, &before), name)?;
+            let destination = links.destination(locked, old.bytes, name)?;
             if destination.is_none() || **name == *new.bytes {
                 series.take_step(Step::RemoveRule(name))?;
                 continue;

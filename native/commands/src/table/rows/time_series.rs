@@ -1,10 +1,11 @@
 //! The commands that find time series by their labels. The others are a family of their own.
 
-use crate::table::{Command, Flag};
+use crate::table::{Command, Flag, Trait};
 
 const QUERY: Command = Command {
     flags: &[Flag::Readonly],
     categories: &["timeseries", "read", "slow"],
+    traits: &[Trait::FindsKeys],
     group: "timeseries",
     since: "1.0.0",
     complexity: "O(N) with N series that have the rarest of the required labels",

@@ -51,7 +51,7 @@ impl Access<'_> {
         if !self.core.log.format.use_newest_types() {
             return Err(WriteError::Unfinalized);
         }
-        self.core.expiry.observer().announced(key.space, key.bytes);
+        self.announce(key.space, key.bytes);
         Ok(())
     }
 
@@ -99,7 +99,7 @@ impl Access<'_> {
 impl Locked<'_, '_> {
     /// Calls [`crate::Observer::announced`], before a delta that matters as much as a new value.
     pub fn announce(&self, key: &Key<'_>) {
-        self.access.core.expiry.observer().announced(key.space, key.bytes);
+        self.access.announce(key.space, key.bytes);
     }
 
     /// Reports the key as changed although nothing is written. The last thing a command does.

@@ -26,6 +26,7 @@ use smallvec::SmallVec;
 use super::flush_swap::Arrangement;
 use super::held_keys::{HeldKeys, UsedKeys};
 use super::locks::{LockedShards, ascending};
+use super::memo::MemoSlot;
 use super::pending::{Change, Pending};
 use super::pending_memory::PendingMemory;
 use super::undo::Journal;
@@ -102,6 +103,7 @@ pub(super) struct Transaction<'e> {
     claimed: Vec<(u16, Box<[u8]>)>,
     /// Set once it has renamed or copied a stored value.
     origins: Option<Box<Origins>>,
+    pub(super) memo: MemoSlot,
 }
 
 /// The keys whose stored values a transaction reads under other names.
@@ -150,6 +152,7 @@ impl<'e> Transaction<'e> {
             memory: PendingMemory::default(),
             claimed: Vec::new(),
             origins: None,
+            memo: MemoSlot::default(),
         }
     }
 
@@ -340,6 +343,7 @@ impl<'e> Transaction<'e> {
 
     /// Empties key spaces, or exchanges two of them.
     pub(super) fn arrange(&mut self, core: &Core, emptied: &[u16], swapped: Option<(u16, u16)>) {
+        self.memo.take();
         let arrangement =
             self.arrangement.get_or_insert_with(|| Arrangement::of(core.keyspace.spaces().count));
         for &space in emptied {

@@ -53,7 +53,7 @@ fn statistics_work_within_a_transaction() {
         &["SET a 1", "MULTI", "SET a 2", "INFO", "LASTSAVE", "MEMORY STATS", "MEMORY DOCTOR"],
     );
     let replies = fixture.run("EXEC");
-    assert!(replies.starts_with("*5\r\n+OK\r\n") && !replies.contains("index_bytes:0\r\n"));
+    assert!(replies.starts_with("*5\r\n+OK\r\n") && !replies.contains("\nindex_bytes:0\r\n"));
 }
 
 #[test]

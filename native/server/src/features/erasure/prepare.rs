@@ -1,12 +1,14 @@
 //! The leader's first part of an erasure: it turns all deleted and expired data into dead records,
 //! and then sets the boundary. A new leader begins again.
 
+use ferric_commands::families::time_series::remove_dead_links;
 use ferric_commands::field_expiry::has_field_expiry;
 use ferric_commands::renames;
 use ferric_commands::slot::shard_of;
 use ferric_engine::erasure::{Boundary, PageErasure};
 use ferric_engine::{Lsn, Meta, WriteError};
 use ferric_values::Kind;
+use ferric_values::time_series::is_linked;
 
 use super::local::{Activity, PAUSED};
 use super::record::Erasure;
@@ -22,7 +24,7 @@ const IN_USE: &str = "for a long command, or for a client to read a large reply"
 
 enum Stage {
     Expiry,
-    /// Visits the streams and the hashes with expiring fields, and then the server's own keys.
+    /// Visits the streams, the time series and the hashes with expiring fields, and then the server's own keys.
     Keys {
         space: u16,
         cursor: u64,
@@ -124,6 +126,9 @@ impl Preparation {
             if space == engine.reserved_space() {
                 self.visit_reserved_key(server, name, *meta)?;
             } else if matches!(Kind::of(meta.kind), Some(Kind::Stream | Kind::TimeSeries)) {
+                if is_linked(*meta) && engine.removes_expired_data() {
+                    server.with_access(|it| remove_dead_links(it, space, server.shards(), name))?;
+                }
                 engine.erase_within(name)?;
             } else if has_field_expiry(*meta) && engine.removes_expired_data() {
                 has_expired_fields |= server.with_access(|access| {

@@ -372,3 +372,12 @@ fn deleted_and_expired_samples_are_erased() {
     store.write("TS.DEL deleted 0 0; TS.ALTER expired RETENTION 890");
     erase_and_check(&mut store);
 }
+
+#[test]
+fn the_other_end_of_a_rule_forgets_the_name_of_a_deleted_key() {
+    let mut store = open();
+    store.write("TS.CREATE source; TS.CREATE secret!@; TS.CREATE secret!@2; TS.CREATE sums");
+    store.write("TS.CREATERULE source secret!@ AGGREGATION sum 10");
+    store.write("TS.CREATERULE secret!@2 sums AGGREGATION sum 10; DEL secret!@ secret!@2");
+    erase_and_check(&mut store);
+}

@@ -127,7 +127,11 @@ pub fn check_change(server: &Server, record: &Record, change: &Change) -> Result
     if let Some(loss) = routes.loss().filter(|_| is_plan) {
         return Err(loss);
     }
-    if is_plan && !record.is_sharded() && record.outgoing.is_none() {
+    // Strict mode would not let RENAME give the keys of a rule one slot.
+    let prepares_groups = is_plan
+        || matches!(change, Change::Move(MoveChange::AddGroup(..)))
+        || matches!(change, Change::Strict(true)) && !record.is_strict;
+    if prepares_groups && !record.is_sharded() && record.outgoing.is_none() {
         time_series::check_rules_within_slots(server)?;
     }
     Err(match change {

@@ -35,19 +35,17 @@ pub(super) struct CatchUp<'c> {
 }
 
 impl CatchUp<'_> {
-    /// Reads all keys that are marked now or that the scan finds. Returns those that it has to
-    /// leave marked, because the open transaction has written them.
-    pub(super) fn run(&self, access: &mut Access<'_>) -> Result<Vec<Name>, Fault> {
-        let mut pending = Vec::new();
+    /// Reads all keys that are marked now or that the scan finds. Those that the open
+    /// transaction has written stay marked in a shared index.
+    pub(super) fn run(&self, access: &mut Access<'_>) -> Outcome {
         loop {
             let cursor = self.index.lock().scan;
-            pending.clear();
             // In the order of the names, so that writers which keep marking cannot hold it up.
             let mut previous = None;
-            while let Some(last) = self.read_marked(access, previous.as_ref(), &mut pending)? {
+            while let Some(last) = self.read_marked(access, previous.as_ref())? {
                 previous = Some(last);
             }
-            let Some(cursor) = cursor else { return Ok(pending) };
+            let Some(cursor) = cursor else { return Ok(()) };
             self.scan(access, cursor)?;
         }
     }
@@ -98,7 +96,6 @@ impl CatchUp<'_> {
         &self,
         access: &mut Access<'_>,
         previous: Option<&Name>,
-        pending: &mut Vec<Name>,
     ) -> Result<Option<Name>, Fault> {
         let index = self.index.lock();
         let marks = index.marks_after(previous).take(READ_KEYS);
@@ -108,9 +105,7 @@ impl CatchUp<'_> {
         }
         drop(index);
         let last = marks.last().map(|(name, _)| name.clone());
-        let is_pending =
-            |it: &mut (Name, u64)| !self.is_private && access.is_pending(self.db, &it.0);
-        pending.extend(marks.extract_if(.., is_pending).map(|(name, _)| name));
+        marks.retain(|(name, _)| self.is_private || !access.is_pending(self.db, name));
         self.retry(access, |access| {
             let mut outcome = Ok(());
             marks.retain(|(name, mark)| match self.read(access, name) {

@@ -10,6 +10,8 @@ use ferric_values::time_series::{Labels, Name};
 /// About the memory of an entry or a mark besides its text, and of one label's posting.
 const ENTRY_BYTES: usize = 144;
 const POSTING_BYTES: usize = 28;
+/// Comparing labels of this length takes about as long as the rest of a look at an entry.
+const TYPICAL_LABEL_BYTES: usize = 32;
 /// All entries are checked when so many have been added, and as many as there were.
 const MIN_ADDED_FOR_SWEEP: usize = 1024;
 
@@ -68,6 +70,11 @@ impl Index {
 
     pub(super) fn is_current(&self) -> bool {
         self.scan.is_none() && self.marks.is_empty()
+    }
+
+    /// Grows whenever a key is marked.
+    pub(super) fn last_mark(&self) -> u64 {
+        self.last_mark
     }
 
     pub(super) fn mark(&mut self, name: &[u8]) {
@@ -141,7 +148,7 @@ impl Index {
     }
 
     /// The keys that may match, in any order and perhaps twice. `None` if that would take a look at
-    /// more than `max_entries`.
+    /// more than `max_entries` of a typical size.
     pub(super) fn candidates(
         &self,
         matchers: &Matchers<'_>,
@@ -161,7 +168,9 @@ impl Index {
             .filter_map(|id| self.entries[id as usize].as_ref())
             .collect();
         let matching = entries.iter().filter(|entry| matchers.accept(&entry.facts.labels));
-        (entries.len() <= max_entries).then(|| matching.map(|entry| entry.name.clone()).collect())
+        let work = |it: &&Entry| 1.max(it.facts.labels.as_bytes().len() / TYPICAL_LABEL_BYTES);
+        (entries.iter().map(work).sum::<usize>() <= max_entries)
+            .then(|| matching.map(|entry| entry.name.clone()).collect())
     }
 
     /// The keys that may have a rule whose destination has another slot.

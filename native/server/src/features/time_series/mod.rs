@@ -3,6 +3,7 @@
 mod catch_up;
 pub(crate) mod commands;
 mod index;
+mod overlay;
 #[cfg(test)]
 mod tests;
 
@@ -19,7 +20,7 @@ use ferric_runtime::thread::Builder;
 use ferric_values::time_series::Series;
 
 use crate::node::catalog::explain;
-use crate::node::context::{Fault, Outcome};
+use crate::node::context::{Context, Fault, Outcome};
 use crate::node::features::{Attached, CommandParts, Feature, FeatureMemory, OpenedStore};
 use crate::node::server::Server;
 use crate::services::metrics::{Metric, gauge};
@@ -47,11 +48,6 @@ pub(crate) struct LabelIndexes {
     is_thread_running: AtomicBool,
 }
 
-/// The most memory of one index.
-fn max_bytes(engine: &Engine) -> usize {
-    (engine.max_memory() / 2) as usize
-}
-
 impl LabelIndexes {
     fn of(server: &Server) -> &LabelIndexes {
         server.features().get::<LabelIndexes>().expect("every server has this feature")
@@ -71,6 +67,21 @@ impl LabelIndexes {
 
     fn all(&self) -> Vec<(u16, Arc<Mutex<Index>>)> {
         self.by_db.lock().iter().map(|(db, index)| (*db, Arc::clone(index))).collect()
+    }
+
+    fn catch_up<'c>(
+        &self,
+        engine: &Engine,
+        (db, index): (u16, &'c Mutex<Index>),
+        may_wait: bool,
+    ) -> CatchUp<'c> {
+        // All indexes together may have half of the budget. Only a thread that may wait adds to one.
+        let others = if may_wait { self.all() } else { Vec::new() };
+        let taken = others.iter().filter(|it| it.0 != db).map(|it| it.1.lock().bytes()).sum();
+        let max_bytes = ((engine.max_memory() / 2) as usize).saturating_sub(taken);
+        // A shard's number has 16 bits.
+        let shards = engine.shards() as u16;
+        CatchUp { index, db, shards, max_bytes, may_wait, is_private: false }
     }
 
     fn engine(&self) -> Option<Arc<Engine>> {
@@ -112,8 +123,9 @@ impl LabelIndexes {
             used.for_each(|db| drop(self.index(db)));
         }
         for (db, index) in self.all() {
-            let outcome = catch_up_fully(&mut access, &in_background(engine, db, &index));
-            if outcome.is_err() && index.lock().bytes() > max_bytes(engine) {
+            let catch_up = self.catch_up(engine, (db, &index), true);
+            let outcome = catch_up_fully(&mut access, &catch_up);
+            if outcome.is_err() && index.lock().bytes() > catch_up.max_bytes {
                 // The next query tries again, and says why it fails.
                 self.by_db.lock().remove(&db);
             }
@@ -121,10 +133,9 @@ impl LabelIndexes {
     }
 }
 
-fn in_background<'c>(engine: &Engine, db: u16, index: &'c Mutex<Index>) -> CatchUp<'c> {
-    // A shard's number has 16 bits.
-    let shards = engine.shards() as u16;
-    CatchUp { index, db, shards, max_bytes: max_bytes(engine), may_wait: true, is_private: false }
+fn in_command<'c>(ctx: &Context<'_, '_>, index: &'c Mutex<Index>) -> CatchUp<'c> {
+    let server = ctx.caller.server;
+    LabelIndexes::of(server).catch_up(server.engine(), (ctx.db, index), ctx.long)
 }
 
 fn catch_up_fully(access: &mut Access<'_>, catch_up: &CatchUp<'_>) -> Outcome {
@@ -132,7 +143,7 @@ fn catch_up_fully(access: &mut Access<'_>, catch_up: &CatchUp<'_>) -> Outcome {
     let known = if index.may_be_mostly_stale() { index.begin_sweep() } else { Vec::new() };
     drop(index);
     catch_up.mark_deleted(access, &known)?;
-    catch_up.run(access).map(drop)
+    catch_up.run(access)
 }
 
 impl Feature for LabelIndexes {
@@ -210,7 +221,7 @@ pub(crate) fn check_rules_within_slots(server: &Server) -> Result<(), String> {
     access.set_blocking(true);
     for db in access.used_spaces().into_iter().filter(|db| *db < engine.reserved_space()) {
         let index = LabelIndexes::of(server).index(db);
-        let catch_up = in_background(engine, db, &index);
+        let catch_up = LabelIndexes::of(server).catch_up(engine, (db, &index), true);
         catch_up.run(&mut access).map_err(explain)?;
         let sources = index.lock().with_rules_across_slots();
         for name in sources {

@@ -146,6 +146,53 @@ fn deleted_series_leave_the_index_without_a_query() {
 }
 
 #[test]
+fn deleting_the_open_bucket_leaves_results_of_other_times() {
+    let mut store = store_with("TS.CREATE raw; TS.CREATE sum; TS.MADD sum 10 5 sum 20 5");
+    store.write("TS.CREATERULE raw sum AGGREGATION sum 10; TS.MADD raw 1 1 raw 50 1");
+    assert_eq!(last_reply(&mut store, "TS.DEL raw 50 50; TS.RANGE sum - +"), "10 5 20 5");
+}
+
+#[test]
+fn a_bucket_that_has_partly_expired_is_not_opened_again() {
+    let mut store = store_with(&format!("{WITH_RULE}; TS.ALTER raw RETENTION 100"));
+    store.write("TS.MADD raw 1 1 raw 5 1 raw 9 1 raw 106 1; TS.DEL raw 106 106; TS.ADD raw 20 1");
+    assert_eq!(store.say("TS.RANGE sum - +"), "0 3");
+}
+
+#[test]
+fn late_samples_of_one_command_correct_each_of_their_buckets() {
+    let mut store = store_with(&format!("{WITH_RULE}; TS.ALTER raw DUPLICATE_POLICY SUM"));
+    store.write("TS.MADD raw 21 1 raw 1 1 raw 2 2 raw 11 4 raw 3 8 raw 20 2 raw 21 4 raw 30 1");
+    store.write("TS.INCRBY raw 2 TIMESTAMP 30; TS.INCRBY raw 4 TIMESTAMP 30");
+    assert_eq!(store.say("TS.RANGE sum - + LATEST"), "0 11 10 4 20 7 30 7");
+}
+
+#[test]
+fn each_query_of_a_transaction_sees_the_writes_before_it() {
+    let mut store = store_with("TS.CREATE a LABELS k v; TS.CREATE b LABELS k w");
+    let changes =
+        ["PING", "TS.ALTER b LABELS k v", "RENAME a c", "FLUSHDB", "TS.CREATE d LABELS k v"];
+    let body: Vec<_> = changes.iter().map(|it| format!("{it}; TS.QUERYINDEX k=v")).collect();
+    let replies = last_reply(&mut store, &format!("MULTI; {}; EXEC", body.join("; ")));
+    assert_eq!(replies, "PONG a OK a b OK b c OK OK d");
+}
+
+#[test]
+fn a_query_is_refused_if_its_groups_exceed_the_memory_budget() {
+    let mut store = store_with("CONFIG SET maxmemory 16mb; TS.ADD a 0 1 LABELS k v");
+    store.write("TS.ADD a 1000000 1");
+    let reply = store.say("TS.MRANGE - + AGGREGATION max 1 EMPTY FILTER k=v GROUPBY k REDUCE max");
+    assert!(reply.contains("OOM"), "{reply:.99}");
+}
+
+#[test]
+fn a_user_who_may_only_write_adds_samples() {
+    let mut store = store_with("ACL SETUSER sensor on nopass %W~* +@all; AUTH sensor x");
+    assert_eq!(last_reply(&mut store, "TS.ADD a 1 1; TS.MADD a 2 2"), "2");
+    assert!(store.say("TS.GET a").contains("NOPERM"));
+}
+
+#[test]
 fn a_rule_across_slots_is_named_until_its_keys_have_one_tag() {
     let mut store = store_with(WITH_RULE);
     let refusal = check_rules_within_slots(&store.server).expect_err("refused");

@@ -243,6 +243,20 @@ fn pending_entries_get_pages_only_in_format_6_and_a_follower_reads_them() {
 }
 
 #[test]
+fn a_cluster_takes_time_series_only_once_it_is_finalized() {
+    let mut pair = Pair::with(Some(Format::V6));
+    for command in ["TS.ADD s 1 2\n", "TS.CREATE s\n", "TS.INCRBY s 1\n"] {
+        assert!(feed(&mut pair.leader, command).contains("run `cluster finalize`"), "{command}");
+    }
+    assert_eq!(feed(&mut pair.leader, "TYPE s\n"), "+none");
+
+    let mut pair = Pair::with(Some(Format::V7));
+    pair.write("TS.ADD s 1 2");
+    pair.commit();
+    assert_eq!(pair.read_alone("TS.RANGE s - +\n"), ":1 +2");
+}
+
+#[test]
 fn each_embedded_call_has_its_own_barrier() {
     let mut pair = Pair::new();
     let call =

@@ -104,6 +104,11 @@ impl<'a> Request<'a> {
         }
     }
 
+    /// Whether it reads more than the newest sample of each series.
+    pub fn reads_ranges(&self) -> bool {
+        matches!(self.subject, Subject::Ranges(_))
+    }
+
     fn of_ranges(command: &str, args: Args<'a>, order: Order) -> Result<Request<'a>, Fault> {
         let filter_at = position(&args[3..], "FILTER").map(|at| at + 3);
         let options = &args[3..filter_at.unwrap_or(args.len())];

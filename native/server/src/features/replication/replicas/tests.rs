@@ -355,6 +355,18 @@ fn a_replica_that_does_not_read_holds_little_of_a_small_budget_and_its_value_is_
 }
 
 #[test]
+fn a_replica_is_told_of_expired_samples_and_gets_labels_like_options_whole() {
+    let mut store = source();
+    store.write("CONFIG SET serve-replicas-modules yes; TS.CREATE a RETENTION 10");
+    let mut replica = Replica::synced(&store);
+    store.write("TS.MADD a 1 1 a 30 1; TS.ALTER a RETENTION 0");
+    assert!(replica.changes(&mut store).contains("a TS.DEL 0 19"));
+    store.write("TS.ALTER a LABELS DUPLICATE_POLICY x");
+    let changes = replica.changes(&mut store);
+    assert!(changes.contains("RESTORE a") && !changes.contains("TS.ALTER"), "{changes}");
+}
+
+#[test]
 fn a_replica_gets_a_rule_its_samples_and_its_results() {
     let mut store = source();
     store.write("CONFIG SET serve-replicas-modules yes; TS.ADD raw 1 1; TS.CREATE sum");
@@ -365,7 +377,7 @@ fn a_replica_gets_a_rule_its_samples_and_its_results() {
     for command in [
         "raw TS.CREATERULE sum AGGREGATION sum 10 0",
         "TS.ADD raw 2 5e-1 ON_DUPLICATE first",
-        "TS.ADD sum 0 5e-1 ON_DUPLICATE last",
+        "end 1 sum 0 5e-1",
         "TS.ADD raw 10 -2e0 ON_DUPLICATE min",
     ] {
         assert!(changes.contains(command), "{command}: {changes}");

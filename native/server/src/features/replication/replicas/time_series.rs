@@ -1,7 +1,7 @@
 //! The commands that repeat the changes of a time series on a Redis replica.
 //!
 //! The replica runs the rules itself, so that it has their open buckets when it is promoted. It gets
-//! their results too, as samples that overwrite its own. They are the same, unless it has missed the
+//! their results too, which replace its own where they differ. That happens if it has missed the
 //! beginning of a bucket: RESTORE drops rules, which then have to be created again.
 
 use ferric_commands::families::dump::Loss;
@@ -18,6 +18,16 @@ const MAX_UNCONFIRMED_RULES: usize = 1 << 16;
 
 /// Runs a command that may fail, which a replica would otherwise report as a fault of its source.
 const TRY: &[u8] = b"redis.pcall(ARGV[1],KEYS[1],unpack(ARGV,2))";
+
+/// Writes a sample unless the series has it. Redis would add a second one for the time of a result
+/// that a late sample has caused, and refuse one that its later results have let expire.
+const CORRECT: &[u8] = b"local s=redis.call('TS.RANGE',KEYS[1],ARGV[1],ARGV[1])[1] \
+    if not s or tonumber(s[2].ok)~=tonumber(ARGV[2]) then \
+    redis.pcall('TS.ADD',KEYS[1],ARGV[1],ARGV[2],'ON_DUPLICATE','last') end";
+
+/// Redis takes a key of such a name for the option.
+const OPTIONS: [&str; 7] =
+    ["CHUNK_SIZE", "DUPLICATE_POLICY", "ENCODING", "IGNORE", "LABELS", "ON_DUPLICATE", "RETENTION"];
 
 /// The rules that were sent when the replica may have lacked their destinations, with their sources.
 /// They are found by database and destination.
@@ -77,20 +87,27 @@ fn bounds(span: Span) -> [Vec<u8>; 2] {
 
 impl Editor<'_> {
     pub(super) fn write_time_series(&mut self, step: Step<'_>) -> Result<(), Obstacle> {
+        if OPTIONS.iter().any(|name| self.key.eq_ignore_ascii_case(name.as_bytes())) {
+            return Err(Obstacle::Opaque);
+        }
         match step {
             Step::Put(sample, relation) => {
                 if sample.value.is_nan() {
                     self.require(Loss::NotANumber)?;
                 }
+                let value = value_text(sample.value)?;
+                let time = number(sample.time_ms);
                 // Under LAST, the replica could ignore the sample as too close to the newest.
                 let policy = match relation {
                     Relation::New => DuplicatePolicy::First,
                     Relation::Higher => DuplicatePolicy::Max,
                     Relation::Lower => DuplicatePolicy::Min,
-                    Relation::Unknown => DuplicatePolicy::Last,
+                    Relation::Unknown => {
+                        self.out.begin(&[b"EVAL", CORRECT, b"1", self.key], 2);
+                        self.out.args(&[&time[..], value.as_bytes()]);
+                        return Ok(());
+                    }
                 };
-                let value = value_text(sample.value)?;
-                let time = number(sample.time_ms);
                 let policy = policy.name().as_bytes();
                 self.on_key("TS.ADD", &[&time, value.as_bytes(), b"ON_DUPLICATE", policy]);
             }
@@ -103,7 +120,7 @@ impl Editor<'_> {
                 let [from, to] = bounds(span);
                 attempt(self.out, "TS.DEL", self.key, &[&from, &to]);
             }
-            Step::Define(settings, labels) => self.alter(&settings, &labels),
+            Step::Define(settings, labels) => self.alter(&settings, &labels)?,
             Step::AddRule(destination, rule) | Step::RedirectRule(_, destination, rule) => {
                 if rule.aggregator.counts_nan() {
                     self.require(Loss::NotANumber)?;
@@ -118,7 +135,7 @@ impl Editor<'_> {
     }
 
     /// Names every option, because Redis would take a label of the same name for a missing one.
-    fn alter(&mut self, settings: &Settings, labels: &Labels) {
+    fn alter(&mut self, settings: &Settings, labels: &Labels) -> Result<(), Obstacle> {
         let retention = number(settings.retention_ms);
         let chunk_size = number(settings.chunk_bytes);
         let interval = number(settings.ignored_interval_ms);
@@ -132,11 +149,15 @@ impl Editor<'_> {
             &interval,
             difference.as_bytes(),
         ]);
+        let words = labels.iter().flat_map(<[_; 2]>::from);
         if let Some(policy) = settings.duplicate_policy {
             args.extend([b"DUPLICATE_POLICY", policy.name().as_bytes()]);
+        } else if words.clone().any(|word| word.eq_ignore_ascii_case(b"DUPLICATE_POLICY")) {
+            return Err(Obstacle::Opaque);
         }
         args.push(b"LABELS");
-        args.extend(labels.iter().flat_map(<[_; 2]>::from));
+        args.extend(words);
         self.on_key("TS.ALTER", &args);
+        Ok(())
     }
 }

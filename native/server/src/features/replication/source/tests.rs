@@ -366,7 +366,9 @@ fn nothing_is_evicted_before_the_takeover() {
 
 #[test]
 fn a_command_that_cannot_be_applied_stops_before_its_transaction_until_it_is_skipped() {
-    for (command, name) in [("TS.ADD t * 1", "TS.ADD"), ("LPUSH a 1", "LPUSH"), ("SAVE", "SAVE")] {
+    for (command, name) in
+        [("GRAPH.DELETE g", "GRAPH.DELETE"), ("LPUSH a 1", "LPUSH"), ("SAVE", "SAVE")]
+    {
         let (rig, mut source) = Rig::following(&[("a", "1")]);
         let rest = format!("MULTI, INCR a, {command}, EXEC, INCR a");
         let offset = START + encode(&["INCR", "a"]).len() as u64;
@@ -384,7 +386,7 @@ fn a_command_that_cannot_be_applied_stops_before_its_transaction_until_it_is_ski
 
 #[test]
 fn a_backlog_of_many_batches_is_applied_in_order_up_to_a_failure() {
-    for failing in ["LPUSH n 1", "TS.ADD t * 1"] {
+    for failing in ["LPUSH n 1", "GRAPH.DELETE g"] {
         let (rig, mut source) = Rig::following(&[]);
         let counting = ["INCR n"; 1300].join(", ");
         let rest = format!("{failing}, {counting}");
@@ -410,15 +412,15 @@ fn a_database_that_the_store_lacks_cannot_be_skipped() {
 
 #[test]
 fn a_value_of_an_unknown_type_stops_the_full_sync_until_it_is_skipped() {
-    // A module's type byte, the 64-bit ID of TSDB-TYPE, and no data.
-    let value = [&[7, 0x81][..], &0x4d20_c1f9_360f_1001_u64.to_be_bytes(), &[0]].concat();
-    let series = ("series".to_owned(), value);
-    let (rig, snapshot) = (Rig::new(), snapshot([series, string("a", "1")]));
+    // A module's type byte, the 64-bit ID of graphdata, and no data.
+    let value = [&[7, 0x81][..], &0x82b6_a985_d6ad_6801_u64.to_be_bytes(), &[0]].concat();
+    let graph = ("graph".to_owned(), value);
+    let (rig, snapshot) = (Rig::new(), snapshot([graph, string("a", "1")]));
     rig.follow("REPLICAOF", "");
     let _source = rig.full_sync(ID, &snapshot);
     let stopped = rig.until_stopped();
-    assert!(stopped.blocked_by == "TSDB-TYPE" && stopped.error.contains("'series'"), "{stopped:?}");
-    rig.run("FERRICSTORE.FOLLOW RESUME SKIP tsdb-type");
+    assert!(stopped.blocked_by == "graphdata" && stopped.error.contains("'graph'"), "{stopped:?}");
+    rig.run("FERRICSTORE.FOLLOW RESUME SKIP GRAPHDATA");
     let _source = rig.full_sync(ID, &snapshot);
     assert_eq!(rig.until(|it| it.link == Link::Streaming).skipped, 1);
     assert_eq!(rig.run("KEYS *"), "*1\r\n$1\r\na\r\n");

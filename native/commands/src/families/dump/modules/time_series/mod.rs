@@ -42,6 +42,10 @@ const SAMPLE_BYTES: usize = 16;
 const TYPICAL_SAMPLE_BYTES: usize = 4;
 /// The start of a rule's bucket before its first sample.
 const NO_BUCKET: u64 = u64::MAX;
+/// Each sample that is out of order rewrites a block. Redis has next to none.
+const MAX_LATE_SAMPLES: usize = 256;
+/// Leaves room for counting on.
+const MAX_BUCKET_SAMPLES: u64 = 1 << 53;
 
 /// Whether only Redis 8.6 and later can hold a series.
 pub(in crate::families::dump) fn needs_nan(
@@ -127,8 +131,8 @@ fn write_uncompressed(out: &mut ModuleWriter<'_>, samples: &[Sample], chunk_byte
 
 fn write_rule(out: &mut ModuleWriter<'_>, rule: &Rule) {
     let Downsampling { aggregator, buckets } = rule.downsampling;
-    let open = rule.open.filter(|open| open.totals.has_samples_for(aggregator));
-    let totals = open.map_or_else(Accumulator::default, |open| open.totals);
+    let open = rule.open.filter(|open| open.totals().has_samples_for(aggregator));
+    let totals = open.map_or_else(Accumulator::default, |open| open.totals());
     out.string(&rule.destination);
     out.unsigned([buckets.duration_ms(), buckets.alignment_ms(), aggregator as u64]);
     out.unsigned([open.map_or(NO_BUCKET, |open| open.span.from_ms)]);
@@ -207,9 +211,13 @@ fn read_rule(data: &mut Data<'_>) -> Result<Rule, Error> {
             [_, _, totals.line_start_ms, _, _, totals.count, _] = fields;
         }
     }
+    if totals.count > MAX_BUCKET_SAMPLES {
+        return Err(MALFORMED);
+    }
     // Without a previous sample, the next one would count as the bucket's first.
     totals.latest.get_or_insert(Sample { time_ms: start_ms, value: first });
-    let open = (start_ms <= MAX_TIME_MS).then(|| Bucket { span: buckets.of(start_ms), totals });
+    let bucket = || Bucket { span: buckets.of(start_ms), earlier: totals, newest: None };
+    let open = (start_ms <= MAX_TIME_MS).then(bucket);
     Ok(Rule { destination, downsampling: Downsampling { aggregator, buckets }, open })
 }
 
@@ -242,9 +250,12 @@ pub(super) fn build(version: u16, data: &mut Data<'_>) -> Result<Built, Error> {
     let rules = (0..data.unsigned()?).map(|_| read_rule(data)).collect::<Result<Vec<_>, _>>()?;
 
     let mut series = Series::new(settings, labels);
+    let mut late = 0;
     let add = &mut |sample: Sample| {
         watchdog::progress();
-        let step = (sample.time_ms <= MAX_TIME_MS).then_some(Step::Put(sample, Relation::New));
+        late += usize::from(series.newest().is_some_and(|it| sample.time_ms < it.time_ms));
+        let is_valid = sample.time_ms <= MAX_TIME_MS && late <= MAX_LATE_SAMPLES;
+        let step = is_valid.then_some(Step::Put(sample, Relation::New));
         series.take_step(step.ok_or(MALFORMED)?).map_err(|_| MALFORMED)
     };
     for _ in 0..data.unsigned()? {
