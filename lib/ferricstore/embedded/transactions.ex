@@ -39,9 +39,9 @@ defmodule FerricStore.Embedded.Transactions do
   100 attempts, or when the `:timeout` has passed, the transaction returns an error.
 
   Reads that name no key count too. `keys/2`, `scan/2`, `dbsize/1` and `randomkey/1` conflict when a
-  key that matches their pattern is created or deleted, and `search/3` when its result has changed by
-  the commit. The commit of such a transaction makes all other writes wait. If it takes a second or
-  more, it gives up after 10 attempts.
+  key that matches their pattern is created or deleted, and `search/3` or a query of time series by
+  label when its result has changed by the commit. The commit of such a transaction makes all other
+  writes wait. If it takes a second or more, it gives up after 10 attempts.
 
   A call in `fun` that names the same store and database is part of the transaction too, so helper
   functions need not be given it. Calls to other stores or databases, and calls of other processes,
