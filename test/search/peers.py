@@ -1,4 +1,4 @@
-"""The servers that search is compared with."""
+"""The servers that search and time series are compared with."""
 
 import os
 import shutil
@@ -48,7 +48,7 @@ def redis_stack(folder, port=None):
     for part in "bin", "lib":
         shutil.copytree(folder / part, peer.home / part)
     peer.command[len(peer.unprivileged)] = peer.home / "bin/redis-server"
-    for module in "redisearch.so", "rejson.so":
+    for module in "redisearch.so", "rejson.so", "redistimeseries.so":
         peer.command += ["--loadmodule", peer.home / "lib" / module]
     peer.env = {**os.environ, "LD_LIBRARY_PATH": str(peer.home / "lib")}
     return peer

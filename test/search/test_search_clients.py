@@ -4,7 +4,7 @@ lists it.
 
   scripts/check search-clients [SUITE]... --sources DIR --stack DIR
 
---stack names a folder with bin/redis-server, lib/redisearch.so and lib/rejson.so, which
+--stack names a folder with Stack's bin/redis-server, and its modules in lib, which
 `scripts/lib/peers stack` installs. Without it, the reports of an earlier run on Redis Stack are
 used. --sources names a folder with these checkouts, into which their dependencies are installed
 and the reports are written:

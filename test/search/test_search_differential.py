@@ -4,8 +4,8 @@ dialects 1 to 3, and fails if a result differs. FERRIC_TEST_SEED is the seed.
   scripts/check search-differential [--rounds N] [--stack DIR]
 
 A round has its own schema, 40 documents and 500 commands. test/search/differences.py lists
-the intended differences. --stack names a folder with bin/redis-server, lib/redisearch.so and
-lib/rejson.so. Without it, scripts/lib/peers installs them, or the check exits with status 77.
+the intended differences. --stack names a folder with Stack's bin/redis-server, and its
+modules in lib. Without it, scripts/lib/peers installs them, or the check exits with status 77.
 """
 
 import json
