@@ -14,6 +14,8 @@ ends with status 77, having tested nothing, without them.
                                                        over HTTP, on ten budgets of data for 600 s,
                                                        with an archive, a cloud tier, eight
                                                        replicas, and libraries and scripts
+  scripts/check memory-limit --time-series             a history of ten budgets instead, whose first
+                                                       range after a crash must take under 2 s
   scripts/check memory-limit --limit 512 --threads 64  with the threads of a host of 64 cores, and
                                                        clients forced across them
 """
@@ -25,6 +27,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import background
+import history
 import large_collections
 import pytest
 from control_group import memory_limit
@@ -50,6 +53,7 @@ signal.pause()"""
 def pytest_addoption(parser):
     for name in ("--data", "--neighbor", "--threads", "--collections", "--mix"):
         parser.addoption(name, type=positive)
+    parser.addoption("--time-series", action="store_true")
     parser.addoption("--limit", type=positive, default=256)
     parser.addoption("--durability", choices=("quorum", "async"), default="quorum")
 
@@ -136,6 +140,18 @@ def test_collections_are_served_to_many_clients(node, group, start, options):
     start()
     data_bytes = (options.data or DEFAULT_DATA_MIB) << 20
     large_collections.write_and_use(node.port, data_bytes, options.collections, group.unreclaimable)
+
+
+@pytest.mark.only_with("time_series")
+def test_a_long_history_is_served_before_and_after_a_crash(node, group, start, options):
+    budget_mib = start()
+    batches = history.write(node.client(), (options.data or 10 * budget_mib) << 20)
+    history.read_all(node.client(), batches)
+    print(f"the budget is {budget_mib} MiB, and {group.unreclaimable() >> 20} MiB are in use")
+    group.kill()
+    start()
+    history.read_first_range(node.client(), batches)
+    history.read_all(node.client(), batches)
 
 
 @pytest.mark.only_with("mix")
