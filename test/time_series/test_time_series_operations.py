@@ -1,0 +1,329 @@
+"""Moves time series between servers while random commands write them: migrations, files, backups,
+standbys, failovers and slot moves. The same commands go to a Redis Stack 7.4 that stays in place,
+whose replies are expected throughout. Also tests erasure, the change feed and release 0.5.0.
+
+  scripts/check time-series-operations [WORD]... [--seed N]
+"""
+
+import random
+import shutil
+import struct
+import subprocess
+from pathlib import Path
+
+import pytest
+from archive.servers import node_with, wait_for_archive
+from compare import Comparison
+from generate import AGGREGATORS, fields
+from migration.scenario import verify
+from migration.servers import cut_over
+from support import HOST, TIMEOUT_S, Server, form_cluster, launch_all, seed, wait_until
+from support.machine import prepare
+
+STEPS = 400
+SOURCE = {"serve_replicas": "yes", "serve_replicas_modules": "yes", "page_size": 256}
+AT_ONCE = ["--repl-diskless-sync-delay", 0, "--propagation-error-behavior", "panic"]
+# The slot of the tag {a} is among these, and that of {b} is not.
+SLOTS = ["--slots", "8192-16383"]
+
+
+@pytest.fixture
+def compare(stack, request):
+    """Writes random series on a server, and returns the comparison, which can continue."""
+
+    def begin(server, tags=("{a}",)):
+        comparison = Comparison(stack().launch(), server, request.node.name, tags)
+        comparison.run(STEPS)
+        add_every_rule(comparison)
+        return comparison
+
+    return begin
+
+
+def add_every_rule(comparison):
+    """A long series with an open bucket for each aggregator, whatever the seed has made."""
+    generator = comparison.generator
+    source = f"{generator.tags[0]}long"
+    commands = [["TS.CREATE", source]]
+    for name in AGGREGATORS:
+        commands += [["TS.CREATE", source + name]]
+        commands += [["TS.CREATERULE", source, source + name, "AGGREGATION", name, 1000, 7]]
+    comparison.send(commands)
+    comparison.watched += [source, *(source + name for name in AGGREGATORS)]
+    extend_long_series(comparison, 5000)
+
+
+def extend_long_series(comparison, count):
+    generator = comparison.generator
+    source = f"{generator.tags[0]}long"
+    first = generator.info(source)["lastTimestamp"] + 13
+    times = range(first, first + 13 * count, 13)
+    adds = (word for time in times for word in (source, time, generator.value("double")))
+    comparison.send([["TS.MADD", *adds]])
+
+
+def write(comparison, steps=STEPS):
+    comparison.run(steps)
+    extend_long_series(comparison, steps // 4)
+
+
+def continue_on(comparison, server):
+    """The server has the same series, and closes their buckets with the same results."""
+    comparison.use(server)
+    comparison.check_contents()
+    write(comparison)
+    comparison.check_contents()
+
+
+def write_during(comparison, *command, env=None):
+    with subprocess.Popen(list(map(str, command)), env=env) as program:
+        while program.poll() is None:
+            write(comparison, 20)
+    assert program.returncode == 0
+
+
+def follow_under_writes(comparison, source, target):
+    options = ["--follow", f"{HOST}:{source.port}", "--until-synced"]
+    write_during(comparison, target.program, "import", "-p", target.port, *options)
+
+
+def await_copy(source, copy):
+    marker = str(source.client()("INCR", "marker"))
+    wait_until("the copy has the last write", lambda: copy.connect()("GET", "marker") == marker)
+
+
+def test_a_live_migration_from_stack_and_back_ends_equal(compare, stack, server, release):
+    old, new = launch_all([stack(*AT_ONCE), server(**SOURCE)])
+    comparison = compare(old)
+    follow_under_writes(comparison, old, new)
+    write(comparison)
+    pauser = old.client()
+    cut_over(pauser, new.client())
+    verify(release, old, new)
+    continue_on(comparison, new)
+
+    comparison.generator.only_appends = True
+    pauser.pipeline([("REPLICAOF", HOST, new.port), ("CLIENT", "UNPAUSE")])
+
+    def follows():
+        write(comparison, 20)
+        return pauser.info("replication")["master_link_status"] == "up"
+
+    wait_until("Stack follows", follows)
+    write(comparison)
+    await_copy(new, old)
+    verify(release, new, old)
+    new.tool("switchover", new.port, old.port)
+    continue_on(comparison, old)
+
+
+def test_stack_as_a_replica_gets_late_samples_and_deletions(compare, stack, server, release):
+    source, replica = launch_all([server(**SOURCE), stack(*AT_ONCE)])
+    replica.client()("REPLICAOF", HOST, source.port)
+    await_copy(source, replica)
+    comparison = compare(source)
+    write(comparison)
+    await_copy(source, replica)
+    verify(release, source, replica)
+    comparison.use(replica)
+    # A replica's open bucket begins again when its source is renamed, which the long one is not.
+    for key in comparison.generator.keys:
+        comparison.send([["TS.INFO", key], ["TS.RANGE", key, "-", "+"]])
+        comparison.watched.remove(key)
+    comparison.check_contents()
+    assert source.client().info()["replicas_full_syncs"] == "1"
+
+
+def test_verify_finds_a_changed_sample_label_or_rule(stack, server):
+    ours, theirs = launch_all([server(), stack()])
+    changes = ["TS.ADD s 5 2 ON_DUPLICATE LAST", "TS.ALTER s LABELS a 2", "TS.DELETERULE s d"]
+    setup = ["FLUSHALL", "TS.CREATE s LABELS a 1", "TS.MADD s 5 1 s 9 1", "TS.CREATE d"]
+    setup.append("TS.CREATERULE s d AGGREGATION sum 10")
+    for change in changes:
+        for each in (ours, theirs):
+            each.client().pipeline([it.split() for it in setup])
+        ours.tool("verify", ours.port, theirs.port)
+        theirs.client()(*change.split())
+        ours.tool("verify", ours.port, theirs.port, "--recheck-ms", 10, status=1)
+
+
+def test_a_file_of_stack_is_imported(compare, stack, server):
+    old, new = launch_all([stack(), server(page_size=256)])
+    comparison = compare(old)
+    old.client()("SAVE")
+    new.tool("import", "-p", new.port, old.directory / "dump.rdb")
+    continue_on(comparison, new)
+
+
+def test_stack_loads_an_export(compare, stack, server):
+    old, new = server(page_size=256).launch(), stack()
+    comparison = compare(old)
+    file = new.directory / "dump.rdb"
+    old.tool("export", "-p", old.port, "--target", "redis7.4", "--modules", file)
+    file.chmod(0o644)
+    comparison.generator.only_appends = True
+    continue_on(comparison, new.launch())
+
+
+def test_a_standby_applies_each_sample_once_across_a_kill(compare, server, release):
+    source, standby = launch_all([server(**SOURCE), server(page_size=1024)])
+    comparison = compare(source)
+    follow_under_writes(comparison, source, standby)
+    write(comparison)
+    standby.kill()
+    standby.launch()
+    write(comparison)
+    await_copy(source, standby)
+    verify(release, source, standby)
+    standby.client()("REPLICAOF", "NO", "ONE")
+    continue_on(comparison, standby)
+
+
+def test_a_follower_serves_series_before_and_after_a_failover(compare, cluster):
+    nodes = launch_all(cluster(page_size=256, election_ms=3000))
+    leader = leader_of(nodes)
+    others = [it for it in nodes if it is not leader]
+    comparison = compare(others[0])
+    leader.kill()
+    successor = leader_of(others)
+    continue_on(comparison, next(it for it in others if it is not successor))
+    leader.launch().connect()
+    successor.tool("cluster", "transfer-leader", leader.setting("node_name"))
+    assert leader_of(nodes) is leader
+    continue_on(comparison, leader)
+
+
+def leader_of(nodes):
+    return node_with(nodes, "ferricstore_cluster_role", "leader")
+
+
+def start_two_clusters(server):
+    """One that serves, and a node that waits to become a group of it."""
+    first, second = (form_cluster([server(page_size=256)])[0] for _ in range(2))
+    spec = second.setting("cluster_nodes")
+    second.configure(cluster_nodes=f"{first.setting('cluster_nodes')},{spec}")
+    first.launch().connect()
+    second.launch()
+    wait_until("the node has started", lambda: "no cluster yet" in second.output())
+    return first, second, spec
+
+
+def test_two_groups_answer_like_one_server_while_slots_move(compare, server):
+    first, second, spec = start_two_clusters(server)
+    first.tool("cluster", "add-group", spec, "--yes")
+    comparison = compare(first, ("{a}", "{b}"))
+    assert int(first.client().info()["page_records"]) > 0
+    for group, node in ((1, second), (0, first)):
+        move = ["cluster", "move", *SLOTS, "--to", group, "--yes"]
+        write_during(comparison, first.program, *move, env=first.env)
+        continue_on(comparison, node)
+
+
+def test_a_split_is_refused_while_a_rule_crosses_slots(server):
+    first, second, spec = start_two_clusters(server)
+    client = first.client()
+    rule = ["TS.CREATERULE", "{a}s", "{b}d", "AGGREGATION", "sum", 10]
+    client.pipeline([("TS.CREATE", "{a}s"), ("TS.CREATE", "{b}d"), rule])
+    split = ["cluster", "split", spec, *SLOTS, "--yes"]
+    assert "rule" in first.tool(*split, status=None)
+    assert len(client("FERRICSTORE.GROUP", "LIST")) == 1
+    client("TS.DELETERULE", "{a}s", "{b}d")
+    first.tool(*split)
+    assert "CROSSSLOT" in str(second.connect().exchange([rule]))
+
+
+def test_a_backup_and_an_archive_are_restored(compare, server, tmp_path):
+    original = server(page_size=256, archive=tmp_path / "archive").launch()
+    comparison = compare(original)
+    from_backup, from_archive = server(), server()
+    original.client()("FERRICSTORE.BACKUP", from_backup.directory)
+    original.tool("check", from_backup.directory)
+    wait_for_archive(original.client())
+    original.kill()
+    shutil.rmtree(original.directory)
+    original.tool("restore", tmp_path / "archive", from_archive.directory)
+    comparison.use(from_archive.launch())
+    comparison.check_contents()
+    continue_on(comparison, from_backup.launch())
+
+
+def test_the_feed_names_every_series_that_has_changed(compare, server):
+    node = server(page_size=256).launch()
+    comparison, client = compare(node), node.client()
+    cursor = client("FERRICSTORE.CHANGES", "$")[0]
+
+    def read(key):
+        return str(client.exchange([("TS.RANGE", key, "-", "+")]))
+
+    copy = {key: read(key) for key in comparison.watched}
+    for _ in range(40):
+        write(comparison, 8)
+        previous = None
+        while cursor != previous:
+            previous = cursor
+            cursor, events = client("FERRICSTORE.CHANGES", cursor)
+            for event in map(fields, events):
+                assert event["event"] != "changed" or event["type"] == "TSDB-TYPE"
+                if "key" in event:
+                    copy[event["key"]] = read(event["key"])
+        assert [key for key in copy if copy[key] != read(key)] == []
+
+
+def values_in_files(directory, values):
+    """Between zeros, a value's bits are stored as they are, but from any bit of a byte on."""
+    data = b"".join(it.read_bytes() for it in Path(directory).rglob("*") if it.is_file())
+
+    def is_stored(value):
+        bits = int.from_bytes(struct.pack("<d", value), "little")
+        middles = [(bits << shift).to_bytes(9, "little")[1:6] for shift in range(8)]
+        return any(it in data or it[::-1] in data for it in middles)
+
+    return set(filter(is_stored, values))
+
+
+@pytest.mark.parametrize("page_size", [0, 256])
+def test_an_erasure_removes_deleted_replaced_and_expired_samples(server, page_size):
+    node = server(page_size=page_size, compression="none").launch()
+    client, draw = node.connect(), random.Random(seed())
+    # In old blocks, in the rules' open buckets, and as the newest sample.
+    secrets = {time: 1 + draw.random() for time in (90, 2000, 2010, 2020, 3000, 4990, 4999)}
+    client("TS.CREATE", "s", "RETENTION", 5000, "DUPLICATE_POLICY", "LAST")
+    for name in ("max", "sum"):
+        client("TS.CREATE", name, "RETENTION", 4000)
+        client("TS.CREATERULE", "s", name, "AGGREGATION", name, 100)
+    client.pipeline([("TS.ADD", "s", time, secrets.get(time, 0)) for time in range(5000)])
+    client("FERRICSTORE.ERASE", "NOW")
+    node.stop()
+    assert values_in_files(node.directory, secrets.values()) == set(secrets.values())
+
+    client = node.launch().connect()
+    changes = ["TS.DEL s 1995 2015", "TS.ADD s 3000 0", "TS.DEL s 4990 4990", "TS.DEL s 4999 4999"]
+    client.pipeline([it.split() for it in [*changes, "TS.ADD s 5095 0"]])
+    before = client("TS.RANGE", "s", "-", "+")
+    client("FERRICSTORE.ERASE", "NOW")
+    assert client("TS.RANGE", "s", "-", "+") == before
+    node.stop()
+    assert values_in_files(node.directory, secrets.values()) == {secrets[2020]}
+
+
+def test_release_0_5_opens_a_store_only_until_it_has_had_a_series(server):
+    program = prepare("scripts/lib/releases previous") + "/bin/ferricstore"
+    new = server()
+    old = Server(program, new.directory)
+    assert "0.5.0" in old.tool("version")
+    client = new.launch().connect()
+    client.pipeline([("SET", "key", 1), ("TS.QUERYINDEX", "a=1"), ("FERRICSTORE.ERASE", "NOW")])
+    new.stop()
+    assert old.launch().connect()("INCR", "key") == 2
+    old.stop()
+
+    new.launch().connect()("TS.ADD", "s", 1, 1.5)
+    for end in (new.kill, new.stop):
+        end()
+        files = [it for it in Path(new.directory).rglob("*") if it.is_file()]
+        before = [it.read_bytes() for it in files]
+        assert old.launch().process.wait(TIMEOUT_S) != 0
+        assert "format" in old.output().splitlines()[-1]
+        assert [it for it, data in zip(files, before) if it.read_bytes() != data] == []
+        client = new.launch().connect()
+        assert client.pipeline([("GET", "key"), ("TS.GET", "s")]) == ["2", [1, "1.5"]]
