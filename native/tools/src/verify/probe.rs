@@ -66,6 +66,10 @@ enum Step {
         groups: Vec<Vec<u8>>,
         from: String,
     },
+    SeriesInfo,
+    Samples {
+        from_ms: u64,
+    },
     Json,
     Payload,
     Done,
@@ -146,6 +150,10 @@ impl<'k> Probe<'k> {
                 let group = groups.last().map_or(&[][..], Vec::as_slice);
                 send(&[b"XPENDING", key, group, from.as_bytes(), b"+"], &count(), Keep::SHORT)
             }
+            Step::SeriesInfo => send(&[b"TS.INFO", key], &[], Keep::SHORT),
+            Step::Samples { from_ms } => {
+                send(&[b"TS.RANGE", key, &digits(*from_ms), b"+", b"COUNT"], &count(), Keep::SHORT)
+            }
             Step::Json => send(&[b"JSON.GET", key], &[], Keep([MAX_PARSED_BYTES; 2])),
             Step::Payload => send(&[b"DUMP", key], &[], Keep::ALL),
             Step::Done => Keep::NOTHING,
@@ -216,6 +224,8 @@ impl<'k> Probe<'k> {
                 }
                 unless_over(cursor, |cursor| Step::Hash { cursor })
             }
+            Step::SeriesInfo => self.after_series_info(reply),
+            Step::Samples { .. } => self.after_samples(reply)?,
             Step::Json => self.finish_with(json_hash(reply)),
             Step::Payload => self.finish_with(payload_hash(reply.bytes())),
             step => self.after_stream(step, reply)?,
@@ -232,6 +242,7 @@ impl<'k> Probe<'k> {
             "set" => Step::Set { cursor: b"0".to_vec() },
             "hash" => Step::Hash { cursor: b"0".to_vec() },
             "stream" => Step::StreamState,
+            "TSDB-TYPE" => Step::SeriesInfo,
             "ReJSON-RL" => Step::Json,
             _ => Step::Payload,
         }
@@ -245,6 +256,37 @@ impl<'k> Probe<'k> {
         }
         let names = fields.items().iter().step_by(2).map(|name| name.bytes().to_vec());
         Step::FieldExpiry { names: names.collect(), cursor }
+    }
+
+    /// How the samples are stored is left out, and so are the open buckets of rules.
+    fn after_series_info(&mut self, info: &Reply) -> Step {
+        // Redis 8 names the default policy, and versions before 7.4 cannot ignore samples.
+        let policy = Some(info.field("duplicatePolicy").bytes()).filter(|it| *it != b"block");
+        let interval_ms = info.field("ignoreMaxTimeDiff").integer().unwrap_or(0);
+        let difference = info.field("ignoreMaxValDiff").parse::<f64>().unwrap_or(0.0);
+        for hash in [
+            info.field("retentionTime").hash(),
+            xxh3_128(policy.unwrap_or_default()),
+            chain(interval_ms as u128, difference.to_bits().into()),
+            info.field("labels").hash(),
+        ] {
+            self.append(Part::SeriesOptions, hash);
+        }
+        self.append(Part::Rules, info.field("sourceKey").hash());
+        info.field("rules").items().iter().for_each(|rule| self.add(Part::Rules, rule.hash()));
+        Step::Samples { from_ms: 0 }
+    }
+
+    fn after_samples(&mut self, page: &Reply) -> Option<Step> {
+        let mut next_ms = None;
+        for sample in page.items() {
+            let (time_ms, value) = (sample.at(0).integer()?, sample.at(1).parse::<f64>()?);
+            let value = if value.is_nan() { f64::NAN } else { value + 0.0 };
+            self.append_element(chain(time_ms as u128, value.to_bits().into()));
+            next_ms = time_ms.checked_add(1).and_then(|it| it.try_into().ok());
+        }
+        let next_ms = next_ms.filter(|_| !self.is_last_page(page, 1));
+        Some(next_ms.map_or(Step::Done, |from_ms| Step::Samples { from_ms }))
     }
 
     /// Idle times, the `entries-read` of a group and consumers without pending entries are left
@@ -354,6 +396,7 @@ fn unless_over(cursor: Vec<u8>, next: impl FnOnce(Vec<u8>) -> Step) -> Step {
 fn means_replaced(error: &str) -> bool {
     ["WRONGTYPE", "NOGROUP", "ERR no such key", "Existing key has wrong"]
         .iter()
+        .chain(&["ERR WRONGTYPE", "ERR TSDB: the key does not exist"])
         .any(|start| error.starts_with(start))
 }
 

@@ -11,15 +11,19 @@ pub(super) enum Part {
     StreamState,
     Groups,
     Pending,
+    SeriesOptions,
+    Rules,
 }
 
 /// The description of a difference, indexed by [`Part`].
-const DIFFERENCES: [&str; 5] = [
+const DIFFERENCES: [&str; 7] = [
     "contents differ",
     "expiry times of fields differ",
     "the stream's last ID, last deleted ID or count of added entries differs",
     "consumer groups differ",
     "pending entries differ",
+    "options or labels differ",
+    "downsampling rules differ",
 ];
 
 #[derive(Clone, Debug, Default)]

@@ -75,9 +75,7 @@ pub(super) fn build(value: payload::Value<'_>) -> Result<Built, Error> {
 /// unless the payload is of a supported module type.
 pub fn comparable(payload: &[u8]) -> Option<Vec<u8>> {
     let Built { kind, image, .. } = build(payload::open(payload)?).ok()?;
-    if kind == Kind::TimeSeries {
-        return time_series::comparable(&image);
-    } else if kind == Kind::TDigest {
+    if kind == Kind::TDigest {
         // Its centroids depend on when it was compressed, which even a read can cause.
         let digest = TDigest::decode(&image).ok()?;
         let sum: f64 = digest.centroids().iter().map(|node| node.mean * node.weight as f64).sum();

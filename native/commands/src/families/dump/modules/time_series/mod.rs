@@ -17,17 +17,14 @@ use ferric_rdb::Error;
 use ferric_rdb::encode::{ModuleWriter, Writer};
 use ferric_rdb::module::{Data, ModuleType};
 use ferric_runtime::watchdog;
-use ferric_values::page::NoPages;
 use ferric_values::time_series::{
     Accumulator, Aggregator, Bucket, Buckets, Downsampling, DuplicatePolicy, MAX_TIME_MS, Query,
     Reading, Relation, Rows, Rule, Sample, Series, Settings, Span, Step, Table,
 };
 use ferric_values::{Collection, Kind};
-use xxhash_rust::xxh3::Xxh3;
 
 use super::super::build::Built;
 use super::MALFORMED;
-use crate::families::time_series::describe;
 use crate::fault::{Fault, Outcome};
 
 /// The version of RedisTimeSeries 1.10, which lacks `IGNORE`, that of 1.12, and the one with NaN.
@@ -61,12 +58,6 @@ pub(in crate::families::dump) fn max_payload_bytes(series: &Series) -> usize {
     let samples = series.stored_count() as usize;
     let per_sample = if series.settings().is_compressed { 8 } else { SAMPLE_BYTES };
     series.stored_bytes() as usize + series.settings().chunk_bytes as usize + samples * per_sample
-}
-
-pub(super) fn comparable(image: &[u8]) -> Option<Vec<u8>> {
-    let mut hash = Xxh3::new();
-    describe(&Series::decode(image).ok()?, &mut NoPages, &mut |bytes| hash.update(bytes)).ok()?;
-    Some(hash.digest128().to_le_bytes().into())
 }
 
 /// Writes a series, with its links if it has a key in a file.
