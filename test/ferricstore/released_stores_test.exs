@@ -146,42 +146,61 @@ defmodule FerricStore.ReleasedStoresTest do
     end
   end
 
-  describe "release 0.4.0:" do
-    setup do
-      directory = unpack("followed-3b7a3d59")
-      parameters = [{"serve-replicas", "yes"}]
-      source = start_store(data_dir: Path.join(directory, "source"), parameters: parameters)
-      port = free_port()
-      start_server(source, port: port)
-      assert :ok = FerricStore.command(source, ~w(CONFIG SET requirepass made-up-for-upgrades))
-      %{directory: directory, source: source, port: port}
-    end
+  for {version, commit} <- [{"0.5.0", "1ac1eb6a"}, {"0.4.0", "3b7a3d59"}] do
+    describe "release #{version}:" do
+      @describetag commit: commit
 
-    test "a standby continues without a full copy, and is promoted", context do
-      options = [data_dir: Path.join(context.directory, "standby")]
+      setup context do
+        directory = unpack("followed-#{context.commit}")
+        parameters = [{"serve-replicas", "yes"}]
+        source = start_store(data_dir: Path.join(directory, "source"), parameters: parameters)
+        port = free_port()
+        start_server(source, port: port)
+        assert :ok = FerricStore.command(source, ~w(CONFIG SET requirepass made-up-for-upgrades))
+        %{directory: directory, source: source, port: port}
+      end
 
-      with_store(options, fn ask ->
-        await_info(ask, ["migration_state:stopped"])
-        login = ~w(PASSWORD made-up-for-upgrades SKIP password)
-        assert :ok = ask.(~w(FERRICSTORE.FOLLOW START 127.0.0.1 #{context.port}) ++ login)
-        wait_until(fn -> ask.(~w(GET last)) == "1" end)
-        await_info(ask, ["migration_full_syncs:1"])
-        assert :ok = ask.(~w(REPLICAOF NO ONE))
-        assert_values_and_index(ask)
-        assert ask.(~w(INCR last)) == 2
-      end)
-    end
+      test "a standby continues without a full copy, and is promoted", context do
+        options = [data_dir: Path.join(context.directory, "standby")]
 
-    test "a source opens whole, and recognises its Redis replica", context do
-      assert_values_and_index(&FerricStore.command(context.source, &1))
-      target = ~w(CONFIG SET serve-replicas-target redis8 serve-replicas-modules yes)
-      assert :ok = FerricStore.command(context.source, target)
-      options = [:binary, active: false, packet: :line]
-      {:ok, socket} = :gen_tcp.connect({127, 0, 0, 1}, context.port, options)
-      request = File.read!(Path.join(context.directory, "request"))
-      :ok = :gen_tcp.send(socket, ["AUTH made-up-for-upgrades\nREPLCONF capa psync2\n", request])
-      lines = Stream.repeatedly(fn -> :gen_tcp.recv(socket, 0, max_wait()) end)
-      assert {:ok, "+FULLRESYNC" <> _} = Enum.find(lines, &(&1 not in [ok: "+OK\r\n", ok: "\n"]))
+        with_store(options, fn ask ->
+          await_info(ask, ["migration_state:stopped"])
+          login = ~w(PASSWORD made-up-for-upgrades SKIP password)
+          assert :ok = ask.(~w(FERRICSTORE.FOLLOW START 127.0.0.1 #{context.port}) ++ login)
+          wait_until(fn -> ask.(~w(GET last)) == "1" end)
+          await_info(ask, ["migration_full_syncs:1"])
+          assert :ok = ask.(~w(REPLICAOF NO ONE))
+          assert_values_and_index(ask)
+          assert ask.(~w(INCR last)) == 2
+        end)
+      end
+
+      test "a source takes its first time series, and opens again", context do
+        assert FerricStore.command(context.source, ~w(TS.ADD series 1 2 LABELS room hall)) == 1
+        stop_supervised!(context.source)
+
+        with_store([data_dir: Path.join(context.directory, "source")], fn ask ->
+          assert_values_and_index(ask)
+          assert Enum.to_list(ask.(~w(TS.QUERYINDEX room=hall))) == ["series"]
+        end)
+      end
+
+      test "a source opens whole, and recognises its Redis replica", context do
+        assert_values_and_index(&FerricStore.command(context.source, &1))
+        target = ~w(CONFIG SET serve-replicas-target redis8 serve-replicas-modules yes)
+        assert :ok = FerricStore.command(context.source, target)
+        options = [:binary, active: false, packet: :line]
+        {:ok, socket} = :gen_tcp.connect({127, 0, 0, 1}, context.port, options)
+        request = File.read!(Path.join(context.directory, "request"))
+
+        :ok =
+          :gen_tcp.send(socket, ["AUTH made-up-for-upgrades\nREPLCONF capa psync2\n", request])
+
+        lines = Stream.repeatedly(fn -> :gen_tcp.recv(socket, 0, max_wait()) end)
+
+        assert {:ok, "+FULLRESYNC" <> _} =
+                 Enum.find(lines, &(&1 not in [ok: "+OK\r\n", ok: "\n"]))
+      end
     end
   end
 

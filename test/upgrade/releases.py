@@ -26,6 +26,9 @@ class Release:
         return self.disk_format >= 5
 
 
+# A store gets format 7 only with its first time series, which test/time_series covers.
+NEWEST_EAGER_FORMAT = 6
+
 # The names that scripts/lib/releases has for them.
 BUILD_NAMES = {
     "1ac1eb6a": "previous",
@@ -42,7 +45,7 @@ BUILD_NAMES = {
 def promised_versions() -> dict[str, tuple[int, int]]:
     """The disk format and cluster version of each release in the manual, this one first."""
     versions = {
-        commit or version: (int(disk_format), int(cluster_version or 0))
+        commit or version: (min(int(disk_format), NEWEST_EAGER_FORMAT), int(cluster_version or 0))
         for version, commit, disk_format, cluster_version in TABLE_ROW.findall(MANUAL.read_text())
     }
     assert list(versions)[1:] == list(BUILD_NAMES), f"the manual lists {list(versions)}"

@@ -5,6 +5,7 @@ mod expiry;
 mod format_4;
 mod format_5;
 mod format_5_collections;
+mod format_7;
 mod meter;
 mod packed;
 mod replicated;
