@@ -186,6 +186,7 @@ defmodule FerricStore.MixProject do
               "Messages",
               "Change feed",
               "Search",
+              "Time series",
               "Transactions and pipelines",
               "Locks and limits",
               "Scripts",

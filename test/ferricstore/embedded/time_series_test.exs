@@ -18,6 +18,7 @@ defmodule FerricStore.Embedded.TimeSeriesTest do
   end
 
   defp all(key, options \\ []), do: FerricStore.ts_range(key, "-", "+", options)
+  defp elsewhere(fun), do: await(Task.async(fun))
 
   describe "writing" do
     test "settings reach the series in any order, from each function that creates one" do
@@ -233,6 +234,24 @@ defmodule FerricStore.Embedded.TimeSeriesTest do
   end
 
   describe "a transaction" do
+    test "sees its samples and what rules derive, and a rollback discards both" do
+      fill("a", [], labels: [room: "hall"])
+      fill("sums", [])
+      :ok = FerricStore.ts_createrule("a", "sums", :sum, 10)
+
+      write = fn ->
+        for time <- [1, 2, 11], do: ^time = FerricStore.ts_add("a", time, time)
+        :ok = FerricStore.ts_create("b", labels: [room: "hall"])
+        {all("sums"), FerricStore.ts_queryindex(room: "hall"), FerricStore.ts_mget(room: "hall")}
+      end
+
+      assert {:error, seen} = FerricStore.transaction(fn _tx -> {:error, write.()} end)
+      assert {[{0, 3.0}], ["a", "b"], %{"a" => %{sample: {11, 11.0}}}} = seen
+      assert {all("a"), all("sums"), FerricStore.ts_queryindex(room: "hall")} == {[], [], ["a"]}
+      assert FerricStore.transaction(fn _tx -> write.() end) == {:ok, seen}
+      assert all("sums") == [{0, 3.0}]
+    end
+
     test "stores a sample of :now at the time that its function saw" do
       assert {:ok, time} =
                FerricStore.transaction(fn _tx ->
@@ -242,6 +261,36 @@ defmodule FerricStore.Embedded.TimeSeriesTest do
                end)
 
       assert all("a") == [{time, 1.0}]
+    end
+
+    for {read, change} <- [
+          {{:ts_queryindex, ["room=hall"]}, {:ts_create, ["new", [labels: [room: "hall"]]]}},
+          {{:ts_queryindex, ["room=hall"]}, {:ts_alter, ["a", [labels: []]]}},
+          {{:ts_querylabels, [[]]}, {:ts_create, ["new", [labels: [floor: 1]]]}},
+          {{:ts_mget, ["room=hall"]}, {:ts_add, ["a", 2, 2]}},
+          {{:ts_mrange, ["-", "+", "room=hall"]}, {:ts_add, ["a", 2, 2]}},
+          {{:ts_get, ["sums"]}, {:ts_add, ["a", 12, 2]}},
+          {{:ts_get, ["sums", [latest: true]]}, {:ts_add, ["a", 2, 2]}}
+        ] do
+      @tag read: read, change: change
+      test "runs again if #{inspect(change)} outdates #{inspect(read)}", context do
+        fill("a", [], labels: [room: "hall"])
+        fill("sums", [])
+        :ok = FerricStore.ts_createrule("a", "sums", :sum, 10)
+        1 = FerricStore.ts_add("a", 1, 1)
+        call = fn {name, arguments} -> apply(FerricStore, name, arguments) end
+        before = call.(context.read)
+
+        assert {:ok, seen} =
+                 FerricStore.transaction(fn _tx ->
+                   seen = call.(context.read)
+                   if seen == before, do: elsewhere(fn -> call.(context.change) end)
+                   FerricStore.set("written", 1)
+                   seen
+                 end)
+
+        assert seen != before and seen == call.(context.read)
+      end
     end
 
     test "refuses a blocking read" do

@@ -153,13 +153,29 @@ impl Editor {
         let policy = policy.or(series.settings.duplicate_policy).unwrap_or(DuplicatePolicy::Block);
         self.settle_all_but(Some(sample.time_ms), reading)?;
         let addition = self.put(sample, policy, reading)?;
-        for (at, rule) in self.series.rules.iter().enumerate() {
-            if addition == Addition::Stored && !rule.can_replace(sample.time_ms) {
+        for at in 0..self.series.rules.len() {
+            if addition == Addition::Stored && !self.has_replaced(at, sample.time_ms, reading)? {
                 self.uncorrected.resize(self.series.rules.len(), None);
                 self.uncorrected[at] = Some(sample.time_ms);
             }
         }
         Ok(addition)
+    }
+
+    /// Whether a rule has taken the new value of this time, and needs no correction. One would also
+    /// add the samples from before the rule, and leave out the expired ones.
+    fn has_replaced(
+        &self,
+        at: usize,
+        time_ms: u64,
+        reading: &mut Reading<'_>,
+    ) -> Result<bool, PageFault> {
+        let is_replaced = |open: &&Bucket| open.newest.is_some_and(|it| it.time_ms == time_ms);
+        let Some(open) = self.series.rules[at].open.as_ref().filter(is_replaced) else {
+            return Ok(false);
+        };
+        let count = self.series.count_up_to(open.span, u64::MAX, reading)?;
+        Ok(count == open.earlier.count + open.earlier.nans + 1)
     }
 
     /// Whether [`Editor::settle`] may have work.

@@ -135,11 +135,6 @@ impl Rule {
         }
     }
 
-    /// Whether [`Rule::replace`] would take a sample of this time.
-    pub(super) fn can_replace(&self, time_ms: u64) -> bool {
-        self.open.as_ref().and_then(|open| open.newest).is_some_and(|it| it.time_ms == time_ms)
-    }
-
     /// Takes a new value of the source's newest sample, and ignores other samples.
     pub(super) fn replace(&mut self, sample: Sample) {
         let newest = self.open.as_mut().and_then(|open| open.newest.as_mut());

@@ -8,7 +8,7 @@ use ferric_values::time_series::{
 
 use super::change::Changes;
 use super::define::put_new;
-use super::links::Links;
+use super::links::{Links, is_series};
 use super::options::{self, Definition, INVALID_TIMESTAMP};
 use super::{NO_KEY, WRONG_TYPE, existing};
 use crate::context::{Args, Caller, Context};
@@ -211,6 +211,9 @@ pub(super) fn madd(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let lookup = Lookup::new(ctx);
     let links = Links::new(ctx);
     let keys: Vec<Key<'_>> = triples.iter().map(|[name, ..]| ctx.key(name)).collect();
+    if append_to_each(ctx, args, &keys)? {
+        return Ok(());
+    }
     let is_replaying = ctx.caller.is_replaying();
     let replies = links.lock(ctx.access, &keys, |locked| {
         let mut changes = Changes::new(links);
@@ -254,6 +257,56 @@ pub(super) fn madd(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         }
     }
     Ok(())
+}
+
+/// TS.MADD without snapshots, if each series gets one sample that it simply appends. Otherwise it
+/// does nothing and returns false.
+fn append_to_each(
+    ctx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    keys: &[Key<'_>],
+) -> Result<bool, Fault> {
+    let triples = args[1..].as_chunks::<3>().0;
+    let mut names: Vec<&[u8]> = keys.iter().map(|key| key.bytes).collect();
+    names.sort_unstable();
+    if names.windows(2).any(|pair| pair[0] == pair[1]) {
+        return Ok(false);
+    }
+    let (lookup, links) = (Lookup::new(ctx), Links::new(ctx));
+    let mut locked = ctx.access.acquire_all(keys)?;
+    let mut deltas = Vec::with_capacity(24 * keys.len());
+    let mut appended = Vec::with_capacity(keys.len());
+    for (key, [name, time, text]) in keys.iter().zip(triples) {
+        let parsed = (options::sample_time(time), options::sample_value(text, false));
+        let (Ok(time_ms), Ok(value)) = parsed else { return Ok(false) };
+        let sample = Sample { time_ms: time_ms.unwrap_or_else(|| locked.now_ms()), value };
+        // The other path fetches all keys that are on disk together.
+        if is_series(&mut locked, key) != Ok(true) {
+            return Ok(false);
+        }
+        let Ok(Some(entry)) = lookup.modify(&mut locked, key) else { return Ok(false) };
+        let series = Series::of(entry)?;
+        if !series.simply_appends(sample, None)
+            || needs_look_at_links(&series, links, ctx.caller, &[args[0], name, time, text])
+        {
+            return Ok(false);
+        }
+        let start = deltas.len();
+        Step::Put(sample, Relation::New).put(&mut deltas);
+        appended.push((*key, entry.meta, start..deltas.len(), sample.time_ms));
+    }
+    let patches = appended.iter().map(|(key, meta, range, _)| Op::Patch {
+        key: *key,
+        meta: *meta,
+        delta: &deltas[range.clone()],
+    });
+    locked.write(&patches.collect::<Vec<_>>())?;
+    ctx.reply.array(appended.len());
+    for (key, _, _, time_ms) in &appended {
+        ctx.events.note(Class::Module, "ts.add", key);
+        ctx.reply.integer(time_ms.cast_signed());
+    }
+    Ok(true)
 }
 
 /// `TS.DEL key fromTimestamp toTimestamp`

@@ -6,7 +6,7 @@ use std::cell::RefCell;
 
 use super::Access;
 
-/// Ends when its transaction ends, is suspended, or flushes or exchanges key spaces.
+/// Ends when its transaction ends, resumes earlier writes, or flushes or exchanges key spaces.
 pub struct Memo {
     /// What the command has kept.
     pub value: Box<dyn Any + Send>,

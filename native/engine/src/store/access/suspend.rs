@@ -46,6 +46,7 @@ impl Access<'_> {
     /// Gives a transaction that has just begun these writes. It must not be committed.
     pub fn resume_writes(&mut self, writes: Suspended) {
         let Some(transaction) = &mut self.transaction else { return };
+        transaction.memo.take();
         transaction.arrangement = writes.arrangement;
         transaction.pending = writes.pending;
         transaction.bytes = writes.bytes;

@@ -7,7 +7,7 @@ use ferric_engine::io::{Io, OpenMode};
 use super::{LabelIndexes, check_rules_within_slots};
 use crate::node::features::Feature;
 use crate::testing::local_peer;
-use crate::testing::store::{Store, command, crash_image, open, proceed, text};
+use crate::testing::store::{Store, command, crash_image, open, open_with, proceed, text};
 
 fn store_with(commands: &str) -> Store {
     let mut store = open(SimIo::new());
@@ -168,19 +168,27 @@ fn late_samples_of_one_command_correct_each_of_their_buckets() {
 }
 
 #[test]
+fn replacing_the_newest_sample_counts_those_from_before_the_rule() {
+    let mut store = store_with("TS.ADD raw 1 300; TS.CREATE sum");
+    store.write("TS.CREATERULE raw sum AGGREGATION sum 10; TS.ADD raw 2 1");
+    store.write("TS.INCRBY raw 1 TIMESTAMP 2");
+    assert_eq!(store.say("TS.GET sum LATEST"), "0 302");
+}
+
+#[test]
 fn each_query_of_a_transaction_sees_the_writes_before_it() {
     let mut store = store_with("TS.CREATE a LABELS k v; TS.CREATE b LABELS k w");
     let changes =
         ["PING", "TS.ALTER b LABELS k v", "RENAME a c", "FLUSHDB", "TS.CREATE d LABELS k v"];
     let body: Vec<_> = changes.iter().map(|it| format!("{it}; TS.QUERYINDEX k=v")).collect();
     let replies = last_reply(&mut store, &format!("MULTI; {}; EXEC", body.join("; ")));
-    assert_eq!(replies, "PONG a OK a b OK b c OK OK d");
+    assert_eq!(replies, "PONG a OK a b OK b c OK  OK d");
 }
 
 #[test]
 fn a_query_is_refused_if_its_groups_exceed_the_memory_budget() {
-    let mut store = store_with("CONFIG SET maxmemory 16mb; TS.ADD a 0 1 LABELS k v");
-    store.write("TS.ADD a 1000000 1");
+    let mut store = open_with(SimIo::new(), |options| options.max_memory = 16 << 20);
+    store.write("TS.ADD a 0 1 LABELS k v; TS.ADD a 1000000 1");
     let reply = store.say("TS.MRANGE - + AGGREGATION max 1 EMPTY FILTER k=v GROUPBY k REDUCE max");
     assert!(reply.contains("OOM"), "{reply:.99}");
 }
