@@ -46,6 +46,10 @@ def pytest_collection_modifyitems(config, items):
     items[:] = [
         it for it in with_option("only_with") or unmarked if it not in with_option("not_with")
     ]
+    # Beside a word that selects a test, pytest would ignore one that selects none.
+    for word in filter(str.isidentifier, config.option.keyword.split(" or ")):
+        if not any(word.lower() in it.nodeid.lower() for it in items):
+            raise pytest.UsageError(f"no test has '{word}' in its name")
 
 
 @pytest.hookimpl(wrapper=True)

@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # Sourced by scripts/bench, scripts/check and scripts/test, which run scripts of a folder by name.
 
-# dispatch [name [argument]...]: runs the first of SCRIPTS with that name, or lists them.
+# dispatch [name [argument]...]: runs the first of SCRIPTS with that name, or lists them. A
+# script starts in the caller's directory, to which the paths among its arguments may refer.
 dispatch() {
   local script
   if [[ "${1:---help}" =~ ^(--help|-h)$ ]]; then list_scripts && return; fi
@@ -9,7 +10,7 @@ dispatch() {
     [ "$(name_of "$script")" = "$1" ] || continue
     case "${2:-} $script" in
       "--help "* | "-h "*) header_of "$script" && return ;;
-      *.py) exec scripts/lib/pytest "$script" "${@:2}" ;;
+      *.py) exec "$ROOT/scripts/lib/pytest" "${script#"$ROOT"/}" "${@:2}" ;;
       *) exec "$script" "${@:2}" ;;
     esac
   done

@@ -44,9 +44,10 @@ def cluster() -> Cluster:
     cluster = Cluster(folder, sorted(folder.glob("*.tar")))
     try:
         cluster.start()
-    except SystemExit:
+    except SystemExit as timeout:
         print(run(f"tail --lines={LOG_LINES} {folder}/*.log"))
-        raise
+        # After a SystemExit, pytest would try again for each scene.
+        pytest.fail(str(timeout))
     print(run("kubelet --version; containerd --version; helm version --short"), end="")
     return cluster
 

@@ -78,8 +78,9 @@ def pytest_addoption(parser):
 
 def install(sources):
     def run(*command, folder="."):
-        path = f"{sources}/venv/bin:{os.environ['PATH']}"
-        subprocess.run(command, cwd=sources / folder, env={**os.environ, "PATH": path}, check=True)
+        # With our PYTHONPATH, pip would find a pytest and install none.
+        own = {"PATH": f"{sources}/venv/bin:{os.environ['PATH']}", "PYTHONPATH": ""}
+        subprocess.run(command, cwd=sources / folder, env=os.environ | own, check=True)
 
     if (sources / "installed").exists():
         return
