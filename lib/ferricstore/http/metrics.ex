@@ -2,7 +2,7 @@ defmodule FerricStore.HTTP.Metrics do
   @moduledoc """
   Renders a store's metrics in the Prometheus text format, version 0.0.4.
 
-  Most metrics are a row in the table of `native/server/src/metrics/table.rs`. Those with labels or
+  Most metrics are a row in `native/server/src/services/metrics.rs`. Those with labels or
   from other sources are written here. Names follow Prometheus conventions: base units, and `_total`
   for counters. A test generates the rows of `docs/reference/metrics.md` from this module's output.
   """
