@@ -9,6 +9,8 @@ import random
 import shutil
 import struct
 import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -327,3 +329,45 @@ def test_release_0_5_opens_a_store_only_until_it_has_had_a_series(server):
         assert [it for it, data in zip(files, before) if it.read_bytes() != data] == []
         client = new.launch().connect()
         assert client.pipeline([("GET", "key"), ("TS.GET", "s")]) == ["2", [1, "1.5"]]
+
+
+def test_expired_samples_stay_away_after_a_kill(server):
+    """After a restart the blocks are divided otherwise, so that one straddles the retention."""
+    node = server().launch()
+    client = node.connect()
+    client.pipeline([("TS.ADD", "s", time, 1) for time in range(0, 10_200, 10)])
+    client("TS.DEL", "s", 5110, 5110)
+    client("FERRICSTORE.ERASE", "NOW")
+    client.pipeline([("TS.ADD", "s", time, 1) for time in [5115, *range(10_200, 10_270, 10)]])
+    client.pipeline([("TS.ALTER", "s", "RETENTION", ms) for ms in (30, 0)])
+    node.kill()
+    assert len(node.launch().connect()("TS.RANGE", "s", "-", "+")) == 4
+
+
+def test_a_script_that_finds_no_series_is_atomic(server):
+    node = server().launch()
+    script = """if #redis.call('TS.QUERYINDEX', 'id=' .. ARGV[1]) > 0 then return 0 end
+        redis.call('TS.CREATE', KEYS[1], 'LABELS', 'id', ARGV[1]) return 1"""
+    ids, together = range(3000), threading.Barrier(2, timeout=TIMEOUT_S)
+
+    def create(prefix):
+        client, created = node.connect(), 0
+        for number in ids:
+            together.wait()
+            created += client("EVAL", script, 1, f"{prefix}{number}", number)
+        return created
+
+    with ThreadPoolExecutor() as pool:
+        assert sum(pool.map(create, "ab")) == len(ids)
+
+
+def test_a_query_finds_a_series_that_is_renamed_meanwhile(server):
+    node = server().launch()
+    writer, reader = node.connect(), node.connect()
+    writer("TS.CREATE", 0, "LABELS", "room", "hall")
+    batches = [[("RENAME", -n, -n - 1) for n in range(at, at + 10)] for at in range(0, 20_000, 10)]
+    with ThreadPoolExecutor() as pool:
+        renames = pool.submit(lambda: [writer.pipeline(batch) for batch in batches])
+        while not renames.done():
+            assert len(reader("TS.QUERYINDEX", "room=hall")) == 1
+        renames.result()
