@@ -1,8 +1,11 @@
 //! Time series in a whole server. test/time_series compares their replies with Redis Stack's.
 
+use std::sync::atomic::Ordering::SeqCst;
+
 use ferric_engine::Format;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::io::{Io, OpenMode};
+use ferric_test_support::wait_until;
 
 use super::{LabelIndexes, check_rules_within_slots};
 use crate::node::features::Feature;
@@ -135,6 +138,8 @@ fn label_queries_follow_every_way_in_which_a_key_gets_a_series() {
 fn deleted_series_leave_the_index_without_a_query() {
     let mut store = store_with("TS.CREATE first LABELS k v");
     assert_eq!(store.say("TS.QUERYINDEX k=v"), "first");
+    // The test does the work itself. A sweep that the thread had begun could take any time.
+    wait_until!(!LabelIndexes::of(&store.server).is_thread_running.swap(true, SeqCst));
     let mut most = 0;
     for n in 0..5_000 {
         last_reply(&mut store, &format!("TS.CREATE key{n} LABELS n {n}"));
