@@ -67,7 +67,7 @@ def test_users_tokens_and_settings_are_replicated(cluster, tmp_path):
     start(nodes, *nodes)
     verify("second", "first")
 
-    # A node that needs a snapshot takes the lead.
+    # A node that needs a snapshot becomes the leader.
     node = follower(nodes)
     stop(node)
     for store in Path(node.directory).glob("store*"):

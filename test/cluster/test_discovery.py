@@ -78,11 +78,11 @@ def await_agreement(nodes):
             and cli("--cluster", "check", f"{HOST}:{port}")
         )
 
-    def agreed_leader():
+    def common_leader():
         leader = await_leader(nodes)
         return all(agrees(it, leader) for it in nodes if it.process.poll() is None) and leader
 
-    return wait_until("all nodes name the leader", agreed_leader)
+    return wait_until("all nodes name the leader", common_leader)
 
 
 def start_clients(nodes, directory):

@@ -58,7 +58,7 @@ impl LabelIndexes {
         let mut by_db = self.by_db.lock();
         self.has_any.store(true, SeqCst);
         let new = || {
-            // A scan would be in vain. Every later series is announced.
+            // A scan would find nothing. Every later series is announced.
             let is_unused = self.engine().is_some_and(|engine| !engine.has_used_newest_types());
             Arc::new(Mutex::new(if is_unused { Index::default() } else { Index::new() }))
         };
