@@ -22,10 +22,15 @@ pub fn prefetch<T>(at: *const T) {
 /// [`prefetch`] for all of a short slice.
 #[inline]
 pub fn prefetch_all<T>(items: &[T]) {
+    prefetch_range(items.as_ptr().cast(), size_of_val(items));
+}
+
+/// [`prefetch`] for `len` bytes.
+#[inline]
+pub(crate) fn prefetch_range(start: *const u8, len: usize) {
     const TWO_LINES: usize = 128;
-    let start = items.as_ptr().cast::<u8>();
-    // The slice may begin at the end of a line.
-    for offset in (0..size_of_val(items) + 63).step_by(TWO_LINES) {
+    // The range may begin at the end of a line.
+    for offset in (0..len + 63).step_by(TWO_LINES) {
         prefetch(start.wrapping_add(offset));
     }
 }

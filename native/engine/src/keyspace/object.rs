@@ -76,6 +76,9 @@ pub trait Object: Send + Sync + Any {
     /// overlap. There are at most [`Upcoming::WINDOW`].
     fn prefetch(&self, _commands: &[Upcoming<'_>]) {}
 
+    /// Requests the memory beyond the object itself that appending to it writes.
+    fn prefetch_end(&self) {}
+
     /// Begins to record changes so that [`Object::end_tentative`] can revert them. A transaction
     /// then changes the object itself. Returns false and does nothing if changing a snapshot is
     /// cheap.

@@ -29,7 +29,7 @@ mod tests;
 use std::any::Any;
 use std::borrow::Cow;
 
-use ferric_engine::{Entry, Image, Malformed, Meta, Object, Paged};
+use ferric_engine::{Entry, Image, Malformed, Meta, Object, Paged, prefetch};
 
 pub use crate::stream::Order;
 pub use aggregate::{Accumulator, Aggregator, Buckets};
@@ -364,6 +364,13 @@ impl Object for Series {
 
     fn freeze(&self) -> Box<dyn Image> {
         Box::new(Frozen { series: self.clone(), next_ms: None })
+    }
+
+    fn prefetch_end(&self) {
+        self.samples
+            .growing
+            .iter()
+            .for_each(|growing| prefetch(growing.bytes().as_ptr_range().end.wrapping_sub(1)));
     }
 
     fn snapshot(&self) -> Option<Box<dyn Object>> {

@@ -19,6 +19,9 @@ use crate::stored::{Lookup, MAX_KEYS};
 
 const NOT_A_SERIES: Fault = Fault::error("ERR TSDB: the key is not a TSDB key");
 
+/// TS.MADD requests the memory of so many series together.
+const PREFETCHED_SERIES: usize = 32;
+
 /// The sample that a command makes of the series's newest, and the policy for its time.
 type Intention<'i> =
     dyn Fn(Option<Sample>, u64) -> Result<(Sample, Option<DuplicatePolicy>), Fault> + 'i;
@@ -267,16 +270,17 @@ fn append_to_each(
     keys: &[Key<'_>],
 ) -> Result<bool, Fault> {
     let triples = args[1..].as_chunks::<3>().0;
-    let mut names: Vec<&[u8]> = keys.iter().map(|key| key.bytes).collect();
-    names.sort_unstable();
-    if names.windows(2).any(|pair| pair[0] == pair[1]) {
+    if Key::may_repeat(keys.iter()) {
         return Ok(false);
     }
     let (lookup, links) = (Lookup::new(ctx), Links::new(ctx));
     let mut locked = ctx.access.acquire_all(keys)?;
     let mut deltas = Vec::with_capacity(24 * keys.len());
     let mut appended = Vec::with_capacity(keys.len());
-    for (key, [name, time, text]) in keys.iter().zip(triples) {
+    for (at, (key, [name, time, text])) in keys.iter().zip(triples).enumerate() {
+        if at % PREFETCHED_SERIES == 0 {
+            locked.warm_up_objects(&keys[at..keys.len().min(at + PREFETCHED_SERIES)]);
+        }
         let parsed = (options::sample_time(time), options::sample_value(text, false));
         let (Ok(time_ms), Ok(value)) = parsed else { return Ok(false) };
         let sample = Sample { time_ms: time_ms.unwrap_or_else(|| locked.now_ms()), value };

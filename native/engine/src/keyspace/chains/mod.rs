@@ -25,6 +25,7 @@ pub(crate) use queue::{IdleCursor, Job, Objects, RewriteJob, RewriteOutcome};
 pub(crate) use table::Chains;
 
 use crate::base::deferred_free::DeferredFree;
+use crate::base::prefetch::{prefetch, prefetch_range};
 use crate::format::address::{ALIGN, ChainLocation, is_in_log};
 use crate::format::meta::Meta;
 use crate::format::record::delta::{Base, Deltas, LEAD_LEN, Member};
@@ -156,6 +157,18 @@ impl Chain {
     /// Distinguishes the chain from all others that its table ever had.
     pub(crate) fn stamp(&self) -> u64 {
         self.stamp
+    }
+
+    /// Prefetches what it points to that a delta needs: the key, the newest record and the object.
+    pub(crate) fn prefetch_parts(&self) {
+        /// Beyond this, an object holds elements and not a header.
+        const MAX_OBJECT_BYTES: usize = 512;
+        prefetch(self.key.as_ptr());
+        prefetch(self.records.members.as_ptr_range().end.wrapping_sub(1));
+        if let Some(object) = self.object.as_deref() {
+            let len = size_of_val(object).min(MAX_OBJECT_BYTES);
+            prefetch_range(std::ptr::from_ref(object).cast(), len);
+        }
     }
 
     /// The journal of the conversion that is under way, if there is one.

@@ -99,6 +99,16 @@ pub struct Key<'k> {
 }
 
 impl Key<'_> {
+    /// False if all keys are different. Seldom true otherwise, because it compares their hashes.
+    pub fn may_repeat<'k>(keys: impl Iterator<Item = &'k Key<'k>>) -> bool {
+        let place = |key: &Key<'_>| {
+            u64::from(key.hash) << 32 | u64::from(key.shard) << 16 | u64::from(key.space)
+        };
+        let mut places: smallvec::SmallVec<[u64; 16]> = keys.map(place).collect();
+        places.sort_unstable();
+        places.windows(2).any(|pair| pair[0] == pair[1])
+    }
+
     /// The same bytes in another key space.
     pub(crate) fn in_space(self, space: u16) -> Self {
         Key { space, ..self }

@@ -2,13 +2,40 @@
 
 use smallvec::SmallVec;
 
-use super::{Access, Hint};
-use crate::base::prefetch::prefetch;
+use super::{Access, Hint, Key, Locked};
+use crate::base::prefetch::{prefetch, prefetch_all};
+use crate::keyspace::chains::Chain;
 use crate::keyspace::index::Slot;
 
 /// With at most this many index tables, of up to 4,096 keys each, a key space and its small records
 /// fit into the CPU caches.
 const CACHED_TABLES: usize = 4;
+
+impl Locked<'_, '_> {
+    /// Prefetches what a delta that appends to each of these objects needs. Only a hint. Each pass
+    /// follows one more pointer for all keys, so that their cache misses overlap.
+    pub fn warm_up_objects(&self, keys: &[Key<'_>]) {
+        // Its keys may be in other key spaces, and its deltas are applied later.
+        if self.access.is_in_transaction() {
+            return;
+        }
+        keys.iter().for_each(|key| self.space(key).index.prefetch(key.hash));
+        let chain_of = |key: &Key<'_>| {
+            let space = self.space(key);
+            let (_, slot) = space.index.find_slot(key.hash, |_| true)?;
+            space.chains.prefetch(slot);
+            Some((&space.chains, slot))
+        };
+        let slots: SmallVec<[_; 32]> = keys.iter().filter_map(chain_of).collect();
+        let chains = slots.iter().filter_map(|(chains, slot)| Some(chains.of_slot(*slot)?.1));
+        let chains: SmallVec<[&Chain; 32]> = chains.collect();
+        for chain in &chains {
+            prefetch_all(std::slice::from_ref(*chain));
+            chain.prefetch_parts();
+        }
+        chains.iter().filter_map(|chain| chain.object.as_deref()).for_each(|it| it.prefetch_end());
+    }
+}
 
 impl Access<'_> {
     /// Whether a key space is too large for the CPU caches, so that [`Access::warm_up`] is

@@ -62,7 +62,9 @@ impl<'a> Op<'a> {
     }
 
     fn has_key(&self, key: &Key<'_>) -> bool {
-        self.key().space == key.space && self.key().bytes == key.bytes
+        self.key().hash == key.hash
+            && self.key().space == key.space
+            && self.key().bytes == key.bytes
     }
 
     fn puts(&self, key: &Key<'_>) -> bool {
@@ -354,6 +356,10 @@ impl Locked<'_, '_> {
         arranging: Option<&Arranging<'_>>,
     ) -> Result<SmallVec<[PriorState; 8]>, WriteError> {
         let (mut old, mut is_cold) = (SmallVec::with_capacity(ops.len()), false);
+        // A batch with `updates` has each key once.
+        let may_repeat_key = updates.is_empty()
+            && ops.iter().skip(1).any(|op| matches!(op, Op::Patch { .. }))
+            && Key::may_repeat(ops.iter().map(Op::key));
         for (number, op) in ops.iter().enumerate() {
             let key = op.key();
             match op {
@@ -363,8 +369,7 @@ impl Locked<'_, '_> {
                 }
                 Op::Patch { delta, .. } => {
                     check_sizes(key.bytes, delta.len() + LEAD_LEN)?;
-                    // A batch with `updates` has each key once, and may be too long to search.
-                    if updates.is_empty() && ops[..number].iter().any(|it| it.has_key(key)) {
+                    if may_repeat_key && ops[..number].iter().any(|it| it.has_key(key)) {
                         return Err(WriteError::NoObject);
                     }
                 }
