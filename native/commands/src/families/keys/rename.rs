@@ -2,8 +2,8 @@
 
 use ferric_engine::{Key, Locked, Object, Op, Source};
 use ferric_values::pattern::is_option;
-use ferric_values::registry;
-use ferric_values::time_series::is_linked;
+use ferric_values::time_series::{Series, is_linked};
+use ferric_values::{Collection, registry};
 
 use super::copy::parse_database;
 use crate::context::{Args, Context};
@@ -79,9 +79,35 @@ fn move_to_database(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         return Ok(());
     }
     ctx.reply.integer(1);
-    relocate(ctx.field_expiry, ctx.caller.idle_times(), &lookup, &mut locked, source, target)?;
+    let idle_times = ctx.caller.idle_times();
+    let has_links = locked.value_info(&source)?.is_some_and(|it| is_linked(it.meta));
+    // The Redis that is being migrated keeps the links, and may use them again.
+    if has_links && !ctx.caller.is_replaying() {
+        move_without_links(idle_times, &lookup, &mut locked, source, target)?;
+    } else {
+        relocate(ctx.field_expiry, idle_times, &lookup, &mut locked, source, target)?;
+    }
     note(ctx.events, [("move_from", &source), ("move_to", &target)]);
     Ok(())
+}
+
+/// Moves a time series and ends its rules. Links that stayed would put a rule in force again when
+/// its keys meet, with a gap in its open bucket, and only on some replicas.
+fn move_without_links(
+    idle_times: &IdleTimes,
+    lookup: &Lookup<'_>,
+    locked: &mut Locked<'_, '_>,
+    source: Key<'_>,
+    target: Key<'_>,
+) -> Outcome {
+    let entry = locked.peek(&source)?.ok_or(NO_SUCH_KEY)?;
+    lookup.copy_value(entry.image_len(), 2)?;
+    let series = Series::of(entry)?.unlinked();
+    let meta = series.meta(entry.meta);
+    idle_times.note_copy(&source, &target, meta);
+    locked.share_pages(&source, &target)?;
+    let put = Op::Put { key: target, meta, value: &series.encode() };
+    Ok(locked.write(&[put, Op::Delete { key: source }])?)
 }
 
 /// Records events for both keys. The target always counts as new, because its old value is deleted.
