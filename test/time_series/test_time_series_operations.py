@@ -5,6 +5,7 @@ whose replies are expected throughout. Also tests erasure, the change feed and r
   scripts/check time-series-operations [WORD]... [--seed N]
 """
 
+import itertools
 import random
 import shutil
 import struct
@@ -120,19 +121,92 @@ def test_a_live_migration_from_stack_and_back_ends_equal(compare, stack, server,
 
 
 def test_stack_as_a_replica_gets_late_samples_and_deletions(compare, stack, server, release):
-    source, replica = launch_all([server(**SOURCE), stack(*AT_ONCE)])
-    replica.client()("REPLICAOF", HOST, source.port)
-    await_copy(source, replica)
+    source, replica = start_replica(stack, server)
     comparison = compare(source)
     write(comparison)
     await_copy(source, replica)
     verify(release, source, replica)
     comparison.use(replica)
-    # A replica's open bucket begins again when its source is renamed, which the long one is not.
-    for key in comparison.generator.keys:
-        comparison.send([["TS.INFO", key], ["TS.RANGE", key, "-", "+"]])
-        comparison.watched.remove(key)
     comparison.check_contents()
+    assert source.client().info()["replicas_full_syncs"] == "1"
+
+
+def start_replica(stack, server):
+    source, replica = launch_all([server(**SOURCE), stack(*AT_ONCE)])
+    replica.client()("REPLICAOF", HOST, source.port)
+    await_copy(source, replica)
+    return source, replica
+
+
+def run(client, commands):
+    replies = client.pipeline([it.split() for it in commands.split("; ")])
+    return replies[-1]
+
+
+def test_a_promoted_replica_closes_buckets_with_all_their_samples(stack, server):
+    """The bucket's first sample is older than the rule, and its second has expired."""
+    source, replica = start_replica(stack, server)
+    changes = [
+        "RENAME s t; RENAME t s",
+        "RENAME d e; RENAME e d",
+        "MULTI; RENAME s t; RENAME d s; RENAME t d; EXEC; RENAME s e; RENAME d s; RENAME e d",
+        # No command can give a replica these labels, so both series are sent whole.
+        "TS.ALTER s LABELS DUPLICATE_POLICY x; TS.ALTER d LABELS DUPLICATE_POLICY x",
+    ]
+    for number, change in enumerate(changes):
+        steps = [
+            "TS.ADD s 1 1 RETENTION 20; TS.CREATE d; TS.CREATERULE s d AGGREGATION sum 100",
+            "TS.MADD s 2 2 s 50 4",
+            change,
+            f"TS.ADD s 51 8; RENAME s s{number}; RENAME d d{number}",
+        ]
+        for step in steps:
+            run(source.client(), step)
+            await_copy(source, replica)
+    assert source.client().info()["replicas_full_syncs"] == "1"
+    run(replica.client(), "REPLICAOF NO ONE")
+    for number, change in enumerate(changes):
+        closing = f"TS.ADD s{number} 100 0; TS.RANGE d{number} - +"
+        assert run(replica.client(), closing) == [[0, "14"]], change
+
+
+def test_a_replica_has_the_open_buckets_after_random_changes_of_rules(stack, server):
+    source, replica = start_replica(stack, server)
+    draw, clock, keys = random.Random(seed()), itertools.count(1), list("abcde")
+    weights = {
+        "TS.CREATE {0}": 4,
+        "TS.ADD {0} {time} {time}": 8,
+        "TS.CREATERULE {0} {1} AGGREGATION {aggregator} 1000000": 8,
+        "TS.DELETERULE {0} {1}": 4,
+        "RENAME {0} {1}": 1,
+        "RENAMENX {0} {1}": 6,
+        "COPY {0} {1} REPLACE": 0.5,
+        "DEL {0}": 1,
+        "MOVE {0} 1; SELECT 1; MOVE {0} 0; FLUSHDB; SELECT 0": 0.5,
+        "SWAPDB 0 1; SWAPDB 0 1": 0.3,
+        "TS.ALTER {0} LABELS DUPLICATE_POLICY x": 1,
+    }
+
+    def commands():
+        for text in draw.choices(list(weights), weights.values(), k=draw.choice([1, 3, 12])):
+            words = {"aggregator": draw.choice(["sum", "count"]), "time": next(clock)}
+            yield from map(str.split, text.format(*draw.sample(keys, 2), **words).split("; "))
+
+    def state(client):
+        reads = [it for key in keys for it in (["TS.INFO", key], ["TS.GET", key, "LATEST"])]
+        replies = client.exchange(reads)
+        return [
+            (fields(info)["sourceKey"], sorted(fields(info)["rules"]), latest)
+            for info, latest in zip(replies[::2], replies[1::2])
+            if isinstance(info, list)
+        ]
+
+    writer, ours, theirs = source.connect(), source.connect(), replica.connect()
+    for _ in range(STEPS):
+        batch = [*commands(), ["MULTI"], *commands(), ["EXEC"], *commands()]
+        writer.exchange(batch)
+        await_copy(source, replica)
+        assert state(theirs) == state(ours), batch
     assert source.client().info()["replicas_full_syncs"] == "1"
 
 

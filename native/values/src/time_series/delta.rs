@@ -32,7 +32,7 @@ const SET_BUCKET: u8 = 13;
 pub enum Relation {
     /// There is none.
     New,
-    /// Its value is higher.
+    /// Its value is higher, or the same.
     Higher,
     /// Its value is lower.
     Lower,

@@ -317,10 +317,13 @@ impl Editor {
         let resolved = old.map_or(Some(value), |old| policy.resolve(old.value, value));
         let Some(value) = resolved else { return Ok(Addition::Duplicate) };
         let relation = match old.map(|old| old.value) {
-            Some(old) if old.to_bits() == value.to_bits() => return Ok(Addition::Stored),
+            // The rules compute its bucket again, which those of a replica have to do too.
+            Some(old) if old.to_bits() == value.to_bits() && self.series.rules.is_empty() => {
+                return Ok(Addition::Stored);
+            }
             _ if self.series.source.is_some() => Relation::Unknown,
             None => Relation::New,
-            Some(old) if value > old => Relation::Higher,
+            Some(old) if value > old || old.to_bits() == value.to_bits() => Relation::Higher,
             Some(old) if value < old => Relation::Lower,
             Some(_) => Relation::Unknown,
         };

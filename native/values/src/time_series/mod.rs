@@ -219,6 +219,30 @@ impl Series {
         Series { source: None, rules: Vec::new(), ..self.clone() }
     }
 
+    /// Whether both have the same definition, links, pages and samples. Their images can differ
+    /// even then, because a root that is loaded again may divide its blocks otherwise.
+    pub fn is_same(&self, other: &Series) -> bool {
+        self.contents().is_ok_and(|own| other.contents().is_ok_and(|other| own == other))
+    }
+
+    /// The image, with the samples of each block in its place.
+    fn contents(&self) -> Result<Vec<u8>, Malformed> {
+        let mut out = Vec::new();
+        self.put_head(&mut out);
+        let growing = self.samples.growing_block().map(|block| block.to_part());
+        for part in self.samples.parts.iter().chain(&growing) {
+            let Some(block) = part.block() else {
+                part.put(&mut out);
+                continue;
+            };
+            let mut samples = Vec::new();
+            block.decode(&mut samples)?;
+            samples.retain(|sample| self.retained().contains(sample.time_ms));
+            samples.iter().for_each(|sample| sample.put(&mut out));
+        }
+        Ok(out)
+    }
+
     /// The metadata for this series in place of one that has `meta`.
     pub fn meta(&self, meta: Meta) -> Meta {
         let linked = if self.links().next().is_some() { LINKED } else { 0 };

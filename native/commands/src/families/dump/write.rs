@@ -31,7 +31,8 @@ pub struct Encoding<'k> {
     pub list_node: NodeSize,
     /// Fields that have expired by this time are left out.
     pub now_ms: u64,
-    /// The value's key, if it goes into a file. Only there does a time series keep its rules.
+    /// The value's key, if it goes into a file or to a replica. Only then does a time series keep
+    /// its rules.
     pub key_in_file: Option<&'k [u8]>,
 }
 

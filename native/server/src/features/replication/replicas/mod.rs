@@ -22,6 +22,7 @@ mod pipe;
 mod recent;
 pub(crate) mod registry;
 pub(crate) mod roster;
+mod rules;
 mod sender;
 pub(crate) mod standby;
 pub(crate) mod stopping;

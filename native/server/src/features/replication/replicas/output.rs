@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ferric_commands::families::dump::{Encoding, write_value};
 use ferric_commands::{Fault, Outcome};
-use ferric_engine::{Entry, PageSource};
+use ferric_engine::{Entry, Meta, PageSource};
 use ferric_rdb::encode::Writer;
 use ferric_rdb::payload;
 use ferric_resp::{Encoder, Protocol};
@@ -18,7 +18,8 @@ use ferric_values::{Kind, registry};
 
 use super::link::{End, Part};
 use super::pipe::Pipe;
-use super::time_series;
+use super::recent::NameRef;
+use super::rules::Rules;
 use crate::features::replication::export::queue::MAX_CHUNK_BYTES;
 use crate::features::replication::export::state::LIST_NODE;
 use crate::features::replication::standby::{OPTION, values};
@@ -32,7 +33,7 @@ pub(super) struct Output {
     pub db: u16,
     selected: Option<u16>,
     is_in_transaction: bool,
-    pub unconfirmed_rules: time_series::UnconfirmedRules,
+    pub rules: Rules,
     /// A longer payload is encoded twice: to learn its length, and to send it.
     pub max_kept_bytes: u64,
 }
@@ -78,7 +79,7 @@ impl Output {
             db: 0,
             selected: None,
             is_in_transaction: false,
-            unconfirmed_rules: Default::default(),
+            rules: Rules::default(),
             max_kept_bytes: 0,
         }
     }
@@ -174,7 +175,8 @@ impl Output {
         let target = self.pipe.link.plan.target;
         let version = target.flavor.file_version();
         // Expired fields stay until the log removes them.
-        let encoding = Encoding { target, list_node: LIST_NODE, now_ms: 0, key_in_file: None };
+        let encoding = Encoding { target, list_node: LIST_NODE, now_ms: 0, key_in_file: Some(key) };
+        let linked = is_linked(meta).then(|| Series::of(entry)).transpose()?;
         let head: [&[u8]; 3] = [b"RESTORE", key, &number(meta.expiry_ms)];
         // The images of roots and filters say nothing about the length of their payloads.
         let is_bounded = meta.kind <= Kind::Json as u8 && !registry::is_paged(meta);
@@ -184,14 +186,17 @@ impl Output {
             self.begin(&head, 3);
             self.args(&[&payload::seal_as(writer.finish(), version)]);
         } else {
-            let mut write = |sink: Box<dyn Write + Send>| {
+            let write = |sink: Box<dyn Write + Send>, pages: &mut dyn PageSource| {
                 let mut writer = Writer::payload(sink);
                 write_value(&mut writer, entry, pages, encoding)?;
                 writer.end_payload(version).map_err(|error| Fault::from(error.to_string()))
             };
             let measured = Measured { len: 0, max_bytes: self.max_kept_bytes, bytes: Some(vec![]) };
             let measured = Arc::new(Mutex::new(measured));
-            write(Box::new(MeasuringSink(Arc::clone(&measured))))?;
+            write(Box::new(MeasuringSink(Arc::clone(&measured))), pages)?;
+            if let Some(series) = &linked {
+                self.link_destinations(key, series, pages)?;
+            }
             self.begin(&head, 3);
             let Measured { len, bytes, .. } = std::mem::take(&mut *measured.lock());
             match bytes {
@@ -202,7 +207,7 @@ impl Output {
                 // A follower deletes pages when its leader does, so this can fail after the length
                 // has been sent.
                 None => self.long_arg(len, |pipe| {
-                    if write(Box::new(pipe.clone())).is_err() {
+                    if write(Box::new(pipe.clone()), pages).is_err() {
                         let reason = "a value has lost a page while it was sent";
                         pipe.link.end(End::Restart(reason.into()));
                     }
@@ -210,8 +215,24 @@ impl Output {
             }
         }
         self.args(&[b"REPLACE", b"ABSTTL"]);
-        if is_linked(meta) {
-            time_series::restore_links(self, key, &*Series::of(entry)?);
+        self.rules.forget(NameRef(self.db, key));
+        linked.iter().filter_map(|it| it.source()).for_each(|source| self.set_source(key, source));
+        Ok(())
+    }
+
+    /// Only TS.CREATERULE tells a destination its source. So the key first gets an empty series
+    /// with the rules, which the whole one then replaces.
+    fn link_destinations(
+        &mut self,
+        key: &[u8],
+        series: &Series,
+        pages: &mut dyn PageSource,
+    ) -> Outcome {
+        let rules = self.rules.named_by_destinations(NameRef(self.db, key), series);
+        if !rules.is_empty() {
+            let empty = Series::default();
+            self.value(key, Entry::of_object(empty.meta(Meta::default()), &empty, 0), pages)?;
+            rules.iter().for_each(|(destination, rule)| self.create_rule(key, destination, *rule));
         }
         Ok(())
     }

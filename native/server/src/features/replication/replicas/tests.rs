@@ -385,6 +385,20 @@ fn a_replica_gets_a_rule_its_samples_and_its_results() {
 }
 
 #[test]
+fn either_end_of_a_rule_is_renamed_on_a_replica_and_not_sent_again() {
+    for page_size in [0, 256] {
+        let mut store = source();
+        store.write(&format!("CONFIG SET serve-replicas-modules yes page-size {page_size}"));
+        store.write("TS.CREATE raw; TS.CREATE sum; TS.CREATERULE raw sum AGGREGATION sum 2");
+        (0..301).for_each(|n| store.write(&format!("TS.ADD raw {n} {}", f64::from(n).sin())));
+        store.server.engine().tidy_pages();
+        let mut replica = Replica::synced(&store);
+        store.write("RENAME raw a; RENAME sum b");
+        assert_eq!(replica.changes(&mut store), "UNLINK a; RENAME raw a; UNLINK b; RENAME sum b");
+    }
+}
+
+#[test]
 fn a_document_is_sent_once_for_the_changes_of_a_round() {
     let mut store = source();
     store.write("CONFIG SET serve-replicas-modules yes");

@@ -1,20 +1,15 @@
 //! The commands that repeat the changes of a time series on a Redis replica.
 //!
-//! The replica runs the rules itself, so that it has their open buckets when it is promoted. It gets
-//! their results too, which replace its own where they differ. That happens if it has missed the
-//! beginning of a bucket: RESTORE drops rules, which then have to be created again.
+//! The replica runs the [rules](super::rules) itself, so that it has their open buckets when it is
+//! promoted. It gets their results too, which replace its own where they differ.
 
 use ferric_commands::families::dump::Loss;
-use ferric_runtime::random::HashMap;
 use ferric_values::time_series::{
-    Downsampling, DuplicatePolicy, Labels, MAX_TIME_MS, Relation, Series, Settings, Span, Step,
+    DuplicatePolicy, Labels, MAX_TIME_MS, Relation, Settings, Span, Step,
 };
 
 use super::edits::{Editor, Obstacle};
 use super::output::{Output, number};
-
-/// Beyond this many, the older entries are stale, because a destination follows its source closely.
-const MAX_UNCONFIRMED_RULES: usize = 1 << 16;
 
 /// Runs a command that may fail, which a replica would otherwise report as a fault of its source.
 const TRY: &[u8] = b"redis.pcall(ARGV[1],KEYS[1],unpack(ARGV,2))";
@@ -29,51 +24,9 @@ const CORRECT: &[u8] = b"local s=redis.call('TS.RANGE',KEYS[1],ARGV[1],ARGV[1])[
 const OPTIONS: [&str; 7] =
     ["CHUNK_SIZE", "DUPLICATE_POLICY", "ENCODING", "IGNORE", "LABELS", "ON_DUPLICATE", "RETENTION"];
 
-/// The rules that were sent when the replica may have lacked their destinations, with their sources.
-/// They are found by database and destination.
-#[derive(Default)]
-pub(super) struct UnconfirmedRules(HashMap<(u16, Vec<u8>), (Vec<u8>, Downsampling)>);
-
-fn attempt(out: &mut Output, command: &str, key: &[u8], args: &[&[u8]]) {
+pub(super) fn attempt(out: &mut Output, command: &str, key: &[u8], args: &[&[u8]]) {
     out.begin(&[b"EVAL", TRY, b"1", key, command.as_bytes()], args.len());
     out.args(args);
-}
-
-fn send_rule(out: &mut Output, source: &[u8], destination: &[u8], rule: Downsampling) {
-    let name = rule.aggregator.name().as_bytes();
-    let [duration, alignment] =
-        [rule.buckets.duration_ms(), rule.buckets.alignment_ms()].map(number);
-    attempt(
-        out,
-        "TS.CREATERULE",
-        source,
-        &[destination, b"AGGREGATION", name, &duration, &alignment],
-    );
-}
-
-fn create_rule(out: &mut Output, source: &[u8], destination: &[u8], rule: Downsampling) {
-    send_rule(out, source, destination, rule);
-    let rules = &mut out.unconfirmed_rules.0;
-    if rules.len() == MAX_UNCONFIRMED_RULES {
-        rules.clear();
-    }
-    rules.insert((out.db, destination.to_vec()), (source.to_vec(), rule));
-}
-
-/// Sends a rule again, now that the replica has its destination.
-fn confirm_rule(out: &mut Output, source: &[u8], destination: &[u8]) {
-    let sent = out.unconfirmed_rules.0.remove(&(out.db, destination.to_vec()));
-    if let Some((_, rule)) = sent.filter(|(name, _)| name == source) {
-        send_rule(out, source, destination, rule);
-    }
-}
-
-/// Call after a series has been sent with RESTORE.
-pub(super) fn restore_links(out: &mut Output, key: &[u8], series: &Series) {
-    for rule in series.rules() {
-        create_rule(out, key, &rule.destination, rule.downsampling);
-    }
-    series.source().iter().for_each(|source| confirm_rule(out, source, key));
 }
 
 /// A value that TS.ADD accepts. It has no text for an infinite one, which only sums can give.
@@ -121,15 +74,18 @@ impl Editor<'_> {
                 attempt(self.out, "TS.DEL", self.key, &[&from, &to]);
             }
             Step::Define(settings, labels) => self.alter(&settings, &labels)?,
-            Step::AddRule(destination, rule) | Step::RedirectRule(_, destination, rule) => {
+            Step::AddRule(destination, rule) => {
                 if rule.aggregator.counts_nan() {
                     self.require(Loss::NotANumber)?;
                 }
-                create_rule(self.out, self.key, destination, rule);
+                self.out.add_rule(self.key, destination, rule);
             }
-            Step::RemoveRule(name) => attempt(self.out, "TS.DELETERULE", self.key, &[name]),
-            Step::SetSource(Some(source)) => confirm_rule(self.out, source, self.key),
-            Step::SetSource(None) | Step::SetBucket(..) | Step::Replace { .. } => {}
+            Step::RemoveRule(name) => self.out.remove_rule(self.key, name),
+            Step::SetSource(Some(source)) => self.out.set_source(self.key, source),
+            Step::SetSource(None) => self.out.remove_source(self.key),
+            // RENAME has done that, or the series would be sent whole.
+            Step::RedirectRule(..) => {}
+            Step::SetBucket(..) | Step::Replace { .. } => {}
         }
         Ok(())
     }

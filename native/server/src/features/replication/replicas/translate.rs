@@ -4,6 +4,7 @@
 //! its newest record. If compaction has removed that state, the log has a later one, and the key
 //! stays behind the others until the translator gets there.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -16,6 +17,7 @@ use ferric_runtime::random::{HashKeys, random_u64};
 use ferric_runtime::thread;
 use ferric_sharding::Record;
 use ferric_values::edits::{each_edit, needs_value};
+use ferric_values::time_series::{Series, is_linked};
 use ferric_values::{Kind, registry, string};
 use indexmap::IndexMap;
 
@@ -26,6 +28,7 @@ use super::link::End;
 use super::output::{Output, number};
 use super::pipe::Pipe;
 use super::recent::{Name, NameRef, Recent};
+use super::rules::{self, Rules};
 use super::standby;
 use crate::base::clock::steady_ms;
 use crate::features::replication::export::summary::{beyond_databases, key_name};
@@ -57,6 +60,11 @@ struct Unsent {
     deadline_ms: Option<u64>,
 }
 
+struct RenamedSeries {
+    old: Box<[u8]>,
+    new: Name,
+}
+
 pub(super) struct Translator {
     pub out: Output,
     pub history: History,
@@ -73,6 +81,8 @@ pub(super) struct Translator {
     unsent: IndexMap<Name, Unsent, HashKeys>,
     /// The key that the last record has given a large value, perhaps by a rename.
     last_replaced: Option<Name>,
+    /// The time series that the last record has renamed on the replica.
+    last_renamed_series: Option<RenamedSeries>,
     /// The keys that a transaction has renamed, until their next records. `None` for the rest of a
     /// round once the numbers of databases may mean something else.
     renamed: Option<Vec<Renamed>>,
@@ -109,6 +119,11 @@ fn send(
     }
 }
 
+/// The time series that a record has given to a key.
+fn past_series(past: &Past<'_>, key: &[u8], address: Lsn) -> Option<Box<Series>> {
+    (past.value(key, address)? as Box<dyn Any>).downcast().ok()
+}
+
 impl Translator {
     pub(super) fn new(pipe: Pipe, offset: u64, history: History) -> Translator {
         Translator {
@@ -124,6 +139,7 @@ impl Translator {
             share: 0,
             unsent: IndexMap::default(),
             last_replaced: None,
+            last_renamed_series: None,
             libraries: BTreeMap::new(),
         }
     }
@@ -140,6 +156,8 @@ impl Translator {
         self.recent.max_bytes = (self.share / RECENT_PART) as usize;
         self.out.max_kept_bytes = self.share / PAYLOAD_PART;
         self.last_replaced = None;
+        self.last_renamed_series = None;
+        self.out.rules = Rules::default();
         self.renamed = Some(Vec::new());
     }
 
@@ -182,9 +200,13 @@ impl Translator {
         past: &Past<'_>,
     ) -> Result<(), End> {
         let last_replaced = self.last_replaced.take();
+        let last_renamed_series = self.last_renamed_series.take();
         let unsent = if self.unsent.is_empty() { None } else { self.unsent.swap_remove(&name) };
         let is_sparse = meta.kind == Kind::String as u8 && meta.flags & string::SPARSE != 0;
-        if !matches!(effect, Effect::Rebased | Effect::Delta { .. }) {
+        let is_replaced = !matches!(effect, Effect::Rebased | Effect::Delta { .. });
+        // A standby gets both ends of a rule as they are stored.
+        let runs_rules = is_linked(meta) && !self.out.is_for_standby();
+        if is_replaced {
             self.recent.forget(name);
         }
         if let Some(renamed) = &mut self.renamed {
@@ -192,8 +214,8 @@ impl Translator {
         }
         self.out.db = name.0;
         let is_sent = match effect {
-            Effect::Put(image) if self.take_renamed(name, meta, image) => true,
-            Effect::Put(value) if !registry::is_paged(meta) && !is_sparse => {
+            Effect::Put(image) if !is_linked(meta) && self.take_renamed(name, meta, image) => true,
+            Effect::Put(value) if !registry::is_paged(meta) && !is_sparse && !runs_rules => {
                 let entry = Entry { meta, value, object: None, idle_seconds: 0 };
                 send(&mut self.out, name, entry, past)?
             }
@@ -208,7 +230,9 @@ impl Translator {
                 unsent.is_none()
             }
             Effect::Delta { previous, delta, .. } => {
-                self.change(name, meta, previous, &delta, past)?
+                let renamed = last_renamed_series;
+                (!runs_rules || self.prepare_rules(name, previous, &delta, renamed, past)?)
+                    && self.change(name, meta, previous, &delta, past)?
             }
             Effect::Deleted { ended } => {
                 let target = last_replaced.filter(|_| unsent.is_none());
@@ -218,12 +242,51 @@ impl Translator {
                 true
             }
         };
+        if is_replaced {
+            self.out.rules.forget(name);
+        }
         if !is_sent {
             let deadline_ms = unsent.and_then(|it| it.deadline_ms);
             self.unsent
                 .insert(name.owned(), Unsent { meta, address, has_failed: false, deadline_ms });
         }
         Ok(())
+    }
+
+    /// Sends the destinations that a series's new rules wait for. Returns false if the series has to
+    /// be sent whole, because this delta would leave a rule without samples of its open bucket.
+    fn prepare_rules(
+        &mut self,
+        name: NameRef<'_>,
+        previous: Lsn,
+        delta: &[u8],
+        renamed: Option<RenamedSeries>,
+        past: &Past<'_>,
+    ) -> Result<bool, End> {
+        for destination in self.out.rules.missing(name).cloned().collect::<Vec<_>>() {
+            let destination = NameRef(name.0, &destination);
+            if let Some(unsent) = self.unsent.swap_remove(&destination)
+                && !self.send_whole(destination, &unsent, past)?
+            {
+                self.unsent.insert(destination.owned(), unsent);
+            }
+        }
+        let is_renamed = |at: usize, new: &[u8]| {
+            let renamed = renamed.as_ref().filter(|it| (it.new.0, &*it.new.1) == (name.0, new));
+            renamed.is_some_and(|renamed| {
+                let before = past_series(past, name.1, previous);
+                let rule = before.as_ref().and_then(|series| series.rules().get(at));
+                rule.is_some_and(|rule| *rule.destination == *renamed.old)
+            })
+        };
+        let lacks_rule = self.out.rules.missing(name).next().is_some();
+        let can_follow = rules::can_follow(delta, lacks_rule, is_renamed);
+        if !can_follow {
+            // A remembered value would lack this delta.
+            self.recent.forget(name);
+            self.out.pipe.replication.replicas.resent_values.fetch_add(1, Relaxed);
+        }
+        Ok(can_follow)
     }
 
     /// Sends a delta as commands. Returns false if the value has to be sent whole.
@@ -276,13 +339,44 @@ impl Translator {
     /// Moves the value of a deleted key to `target`, if that has just been given the same one.
     fn rename(&mut self, source: NameRef<'_>, ended: Lsn, target: &Name, past: &Past<'_>) -> bool {
         let NameRef(db, key) = source;
-        let Some(Unsent { address, .. }) = self.unsent.get(target) else { return false };
+        let Some(&Unsent { meta, address, .. }) = self.unsent.get(target) else { return false };
         let has_command = target.0 == db || *target.1 == *key;
-        if !has_command || !past.is_same_value((key, ended), (&target.1, *address)) {
+        if !has_command {
             return false;
         }
-        self.move_value(source, NameRef(target.0, &target.1));
+        if !is_linked(meta) && past.is_same_value((key, ended), (&target.1, address)) {
+            self.move_value(source, NameRef(target.0, &target.1));
+        } else if meta.kind != Kind::TimeSeries as u8
+            || !self.rename_series((source, ended), (target, address), meta, past)
+        {
+            return false;
+        }
         self.unsent.swap_remove(target);
+        true
+    }
+
+    /// [`Translator::rename`] for a time series, whose image is not the same in every copy. RENAME
+    /// also changes the other ends of its rules, which a standby would then get a second time.
+    fn rename_series(
+        &mut self,
+        (source, ended): (NameRef<'_>, Lsn),
+        (target, address): (&Name, Lsn),
+        meta: Meta,
+        past: &Past<'_>,
+    ) -> bool {
+        let lacks_rule = self.out.rules.missing(source).next().is_some();
+        if is_linked(meta) && (self.out.is_for_standby() || target.0 != source.0 || lacks_rule) {
+            return false;
+        }
+        let Some(series) = past_series(past, &target.1, address) else { return false };
+        if !past_series(past, source.1, ended).is_some_and(|old| old.is_same(&series)) {
+            return false;
+        }
+        let new = NameRef(target.0, &target.1);
+        self.move_value(source, new);
+        self.send_expiry(new, meta);
+        series.source().iter().for_each(|source| self.out.set_source(new.1, source));
+        self.last_renamed_series = Some(RenamedSeries { old: source.1.into(), new: new.owned() });
         true
     }
 
@@ -297,12 +391,16 @@ impl Translator {
         };
         let Some(source) = renamed.extract_if(.., is_source).next() else { return false };
         self.move_value(NameRef(source.db, &source.key), target);
-        self.out.db = target.0;
-        match meta.expiry_ms {
-            0 => self.out.command(&[b"PERSIST", target.1]),
-            at_ms => self.out.command(&[b"PEXPIREAT", target.1, &number(at_ms)]),
-        }
+        self.send_expiry(target, meta);
         true
+    }
+
+    fn send_expiry(&mut self, NameRef(db, key): NameRef<'_>, meta: Meta) {
+        self.out.db = db;
+        match meta.expiry_ms {
+            0 => self.out.command(&[b"PERSIST", key]),
+            at_ms => self.out.command(&[b"PEXPIREAT", key, &number(at_ms)]),
+        }
     }
 
     /// The keys have the same database or the same name.
@@ -320,6 +418,7 @@ impl Translator {
         self.recent.clear();
         self.renamed = None;
         self.unsent.retain(|name, _| name.0 != db);
+        self.out.rules.rearrange(|other| (other != db).then_some(other));
         if db < self.databases {
             self.out.db = db;
             self.out.command(&[b"FLUSHDB", b"ASYNC"]);
@@ -335,6 +434,7 @@ impl Translator {
         self.renamed = None;
         self.unsent =
             self.unsent.drain(..).map(|((db, key), it)| ((swapped(db), key), it)).collect();
+        self.out.rules.rearrange(|db| Some(swapped(db)));
         self.out.command(&[b"SWAPDB", &number(one), &number(other)]);
         Ok(())
     }
@@ -374,7 +474,9 @@ impl Translator {
                 unsent.deadline_ms.get_or_insert(steady_ms() + MAX_STALE_MS);
             }
             let is_overdue = unsent.deadline_ms.is_some_and(|it| it < steady_ms());
-            if is_overdue || self.unsent.len() == MAX_STALE_KEYS {
+            // Redis would drop a rule whose other end is behind.
+            let breaks_rule = is_linked(unsent.meta) && !self.out.is_for_standby();
+            if is_overdue || breaks_rule || self.unsent.len() == MAX_STALE_KEYS {
                 return Err(End::Restart(format!("cannot read {}", key_name(name.0, &name.1))));
             }
             self.unsent.insert(name, unsent);
