@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::BuildHasher;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::families::time_series::Matchers;
 use ferric_runtime::random::{HashKeys, HashMap};
@@ -52,6 +55,8 @@ pub(super) struct Index {
     hasher: HashKeys,
     added_since_sweep: usize,
     bytes: usize,
+    /// The sum of `bytes` over all indexes in use, if this is one of them.
+    total_bytes: Option<Arc<AtomicUsize>>,
 }
 
 impl Index {
@@ -62,6 +67,24 @@ impl Index {
 
     pub(super) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Makes its memory count in a sum, or no longer.
+    pub(super) fn count_in(&mut self, total_bytes: Option<Arc<AtomicUsize>>) {
+        let bytes = self.bytes;
+        self.shrink(bytes);
+        self.total_bytes = total_bytes;
+        self.grow(bytes);
+    }
+
+    fn grow(&mut self, bytes: usize) {
+        self.bytes += bytes;
+        self.total_bytes.iter().for_each(|total| _ = total.fetch_add(bytes, Relaxed));
+    }
+
+    fn shrink(&mut self, bytes: usize) {
+        self.bytes -= bytes;
+        self.total_bytes.iter().for_each(|total| _ = total.fetch_sub(bytes, Relaxed));
     }
 
     pub(super) fn len(&self) -> usize {
@@ -80,7 +103,7 @@ impl Index {
     pub(super) fn mark(&mut self, name: &[u8]) {
         self.last_mark += 1;
         if self.marks.insert(name.into(), self.last_mark).is_none() {
-            self.bytes += ENTRY_BYTES + name.len();
+            self.grow(ENTRY_BYTES + name.len());
         }
     }
 
@@ -100,7 +123,7 @@ impl Index {
             return;
         }
         self.marks.remove(name);
-        self.bytes -= ENTRY_BYTES + name.len();
+        self.shrink(ENTRY_BYTES + name.len());
         let was_known = self.remove(name);
         if let Some(facts) = facts {
             self.insert(Entry { name: name.clone(), facts });
@@ -122,7 +145,7 @@ impl Index {
     fn insert(&mut self, entry: Entry) {
         let id = self.free_ids.pop().unwrap_or(self.entries.len() as u32);
         self.entries.resize_with(self.entries.len().max(id as usize + 1), || None);
-        self.bytes += entry.bytes();
+        self.grow(entry.bytes());
         self.ids.insert(entry.name.clone(), id);
         self.postings.extend(entry.facts.labels.iter().map(|it| (self.hasher.hash_one(it), id)));
         self.entries[id as usize] = Some(entry);
@@ -131,7 +154,7 @@ impl Index {
     fn remove(&mut self, name: &Name) -> bool {
         let Some(id) = self.ids.remove(name) else { return false };
         let entry = self.entries[id as usize].take().expect("every id in use has an entry");
-        self.bytes -= entry.bytes();
+        self.shrink(entry.bytes());
         for label in entry.facts.labels.iter() {
             self.postings.remove(&(self.hasher.hash_one(label), id));
         }

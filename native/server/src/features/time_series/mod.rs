@@ -8,8 +8,8 @@ mod overlay;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock, Weak};
 
 use ferric_commands::families::time_series::is_in_force;
@@ -39,6 +39,8 @@ pub(crate) struct LabelIndexes {
     engine: OnceLock<Weak<Engine>>,
     /// Only an index is locked under it, and nothing under that.
     by_db: Mutex<BTreeMap<u16, Arc<Mutex<Index>>>>,
+    /// The memory of those indexes.
+    total_bytes: Arc<AtomicUsize>,
     /// Dropped indexes, whose memory has yet to be freed.
     retired: Mutex<Vec<Arc<Mutex<Index>>>>,
     /// Whether `by_db` may have any. It spares a follower the lock.
@@ -60,7 +62,9 @@ impl LabelIndexes {
         let new = || {
             // A scan would find nothing. Every later series is announced.
             let is_unused = self.engine().is_some_and(|engine| !engine.has_used_newest_types());
-            Arc::new(Mutex::new(if is_unused { Index::default() } else { Index::new() }))
+            let mut index = if is_unused { Index::default() } else { Index::new() };
+            index.count_in(Some(Arc::clone(&self.total_bytes)));
+            Arc::new(Mutex::new(index))
         };
         Arc::clone(by_db.entry(db).or_insert_with(new))
     }
@@ -76,12 +80,18 @@ impl LabelIndexes {
         may_wait: bool,
     ) -> CatchUp<'c> {
         // All indexes together may have half of the budget. Only a thread that may wait adds to one.
-        let others = if may_wait { self.all() } else { Vec::new() };
-        let taken = others.iter().filter(|it| it.0 != db).map(|it| it.1.lock().bytes()).sum();
+        let taken = if may_wait { self.bytes_of_others(db) } else { 0 };
         let max_bytes = ((engine.max_memory() / 2) as usize).saturating_sub(taken);
         // A shard's number has 16 bits.
         let shards = engine.shards() as u16;
         CatchUp { index, db, shards, max_bytes, may_wait, is_private: false }
+    }
+
+    /// The memory of the indexes of all other databases.
+    fn bytes_of_others(&self, db: u16) -> usize {
+        let own = self.by_db.lock().get(&db).cloned();
+        let own = own.as_ref().map(|index| index.lock());
+        self.total_bytes.load(Relaxed).saturating_sub(own.map_or(0, |index| index.bytes()))
     }
 
     fn engine(&self) -> Option<Arc<Engine>> {
@@ -94,6 +104,7 @@ impl LabelIndexes {
         let dropped: Vec<_> = by_db.extract_if(.., |db, _| is_dropped(*db)).collect();
         self.has_any.store(!by_db.is_empty(), SeqCst);
         drop(by_db);
+        dropped.iter().for_each(|(_, index)| index.lock().count_in(None));
         if !dropped.is_empty() {
             self.is_complete.store(false, SeqCst);
             self.retired.lock().extend(dropped.into_iter().map(|(_, index)| index));
@@ -127,7 +138,8 @@ impl LabelIndexes {
             let outcome = catch_up_fully(&mut access, &catch_up);
             if outcome.is_err() && index.lock().bytes() > catch_up.max_bytes {
                 // The next query tries again, and says why it fails.
-                self.by_db.lock().remove(&db);
+                let removed = self.by_db.lock().remove(&db);
+                removed.iter().for_each(|index| index.lock().count_in(None));
             }
         }
     }
@@ -156,8 +168,7 @@ impl Feature for LabelIndexes {
     }
 
     fn memory(&self) -> FeatureMemory {
-        let each = self.all().into_iter().map(|(_, index)| index.lock().bytes() as u64);
-        FeatureMemory { derived: 0, kept: each.sum() }
+        FeatureMemory { derived: 0, kept: self.total_bytes.load(Relaxed) as u64 }
     }
 
     fn merge(&self, server: &Server, parts: &CommandParts<'_>, out: &mut Vec<u8>) {
