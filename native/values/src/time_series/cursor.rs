@@ -87,13 +87,27 @@ pub struct Cursor {
     taken: usize,
     /// The page after which the following ones have been requested.
     announced_after: Option<u64>,
+    /// Its user takes no more samples than this, which bounds the pages that are read ahead.
+    max_samples: u64,
 }
 
 impl Cursor {
     /// Before the first sample of a span that has not expired.
     pub fn new(series: &Series, span: Span, order: Order) -> Cursor {
         let left = span.within(series.retained());
-        Cursor { left, order, extra: None, decoded: Vec::new(), taken: 0, announced_after: None }
+        Cursor {
+            left,
+            order,
+            extra: None,
+            decoded: Vec::new(),
+            taken: 0,
+            announced_after: None,
+            max_samples: u64::MAX,
+        }
+    }
+
+    pub(super) fn for_at_most(self, max_samples: u64) -> Cursor {
+        Cursor { max_samples, ..self }
     }
 
     pub(super) fn with_extra(self, series: &Series, extra: Option<Sample>) -> Cursor {
@@ -288,6 +302,12 @@ impl Cursor {
         };
         let wanted = following.skip(1).take(PARTS_AHEAD);
         let wanted = wanted.take_while(|part| !part.summary.span().within(self.left).is_empty());
+        let mut missing = self.max_samples;
+        let wanted = wanted.take_while(|part| {
+            let is_needed = missing > 0;
+            missing = missing.saturating_sub(part.summary.count);
+            is_needed
+        });
         let id = |number| PageId { family: series.samples.family, number };
         pages.read_ahead(&mut wanted.filter_map(Part::page_number).map(id));
     }
@@ -321,7 +341,7 @@ impl Series {
         order: Order,
         reading: &mut Reading<'_>,
     ) -> Result<Option<Sample>, PageFault> {
-        let mut cursor = Cursor::new(self, span, order);
+        let mut cursor = Cursor::new(self, span, order).for_at_most(1);
         Ok(cursor.peek(self, &Filter::default(), reading)?.first().copied())
     }
 

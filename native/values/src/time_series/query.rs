@@ -133,8 +133,11 @@ pub struct Rows {
 impl Rows {
     /// Before the first row. `extra` counts as a sample if it is newer than those of the series.
     pub fn new(series: &Series, query: &Query, extra: Option<Sample>) -> Rows {
+        let has_row_per_sample = query.aggregation.is_none() && query.filter.is_none();
+        let max_samples = if has_row_per_sample { query.max_rows } else { u64::MAX };
+        let cursor = Cursor::new(series, query.span, query.order).for_at_most(max_samples);
         Rows {
-            cursor: Cursor::new(series, query.span, query.order).with_extra(series, extra),
+            cursor: cursor.with_extra(series, extra),
             extra,
             rows_left: if query.span.is_empty() { 0 } else { query.max_rows },
             bucket: None,
