@@ -169,6 +169,7 @@ pub const EXCEPTIONS: &[Exception] = &[
             "paged sorted set",
             "paged stream",
             "paged stream's pending entries",
+            "paged time series",
         ],
         examples: &["RENAME k copy", "RENAMENX k copy", "MOVE k 1", "COPY k copy"],
         max_growth: SHORT_ROOT,

@@ -271,13 +271,20 @@ pub const SUBJECTS: &[Subject] = &[
     Subject {
         name: "time series",
         sections: &["key", "time series"],
-        // Both sizes have as many samples in their growing blocks.
-        size: 1024,
+        // A tenth of it fills one block, so all sizes have as many samples in their growing blocks.
+        size: 5120,
         can_have_pages: true,
         fill: |world, size| {
+            if world.storage == Storage::Whole {
+                // By default, a series gets pages from a few KiB on.
+                world.run("CONFIG SET page-size 1048576");
+            }
             world.run("TS.CREATE k DUPLICATE_POLICY SUM LABELS name k");
-            let sample =
-                |_: &World, n: usize| vec!["k".into(), n.to_string(), (n * n % 997).to_string()];
+            // These hardly compress, so the smaller size already fills several pages.
+            fn value(n: usize) -> String {
+                (n as f64).sin().to_string()
+            }
+            let sample = |_: &World, n: usize| vec!["k".into(), n.to_string(), value(n)];
             add(world, "TS.MADD", size + FEW_ENTRIES, sample);
         },
         change: &["TS.INCRBY {key} 1 TIMESTAMP 99999"],
