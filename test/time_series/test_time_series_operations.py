@@ -295,16 +295,17 @@ def test_two_groups_answer_like_one_server_while_slots_move(compare, server):
         continue_on(comparison, node)
 
 
-def test_a_split_is_refused_while_a_rule_crosses_slots(server):
+@pytest.mark.parametrize("action", ["split", "add-group"])
+def test_sharding_is_refused_while_a_rule_crosses_slots(server, action):
     first, second, spec = start_two_clusters(server)
     client = first.client()
     rule = ["TS.CREATERULE", "{a}s", "{b}d", "AGGREGATION", "sum", 10]
     client.pipeline([("TS.CREATE", "{a}s"), ("TS.CREATE", "{b}d"), rule])
-    split = ["cluster", "split", spec, *SLOTS, "--yes"]
-    assert "rule" in first.tool(*split, status=None)
+    command = ["cluster", action, spec, *(SLOTS if action == "split" else []), "--yes"]
+    assert "rule" in first.tool(*command, status=None)
     assert len(client("FERRICSTORE.GROUP", "LIST")) == 1
     client("TS.DELETERULE", "{a}s", "{b}d")
-    first.tool(*split)
+    first.tool(*command)
     assert "CROSSSLOT" in str(second.connect().exchange([rule]))
 
 

@@ -5,12 +5,16 @@ use std::sync::atomic::Ordering::SeqCst;
 use ferric_engine::Format;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::io::{Io, OpenMode};
+use ferric_rdb::encode::Writer;
+use ferric_rdb::module::ModuleType;
+use ferric_rdb::payload;
 use ferric_test_support::wait_until;
+use ferric_values::time_series::Aggregator;
 
 use super::{LabelIndexes, check_rules_within_slots};
 use crate::node::features::Feature;
-use crate::testing::local_peer;
 use crate::testing::store::{Store, command, crash_image, open, open_with, proceed, text};
+use crate::testing::{encode, local_peer};
 
 fn store_with(commands: &str) -> Store {
     let mut store = open(SimIo::new());
@@ -85,6 +89,69 @@ fn a_rule_follows_a_rename_but_not_a_copy_or_a_new_key() {
         assert_eq!(store.say("TS.GET b LATEST"), "");
         store.write("TS.CREATERULE a b AGGREGATION max 5");
     }
+}
+
+#[test]
+fn a_rule_ends_with_a_move_even_if_the_key_comes_back() {
+    for key in ["raw", "sum"] {
+        let mut store = store_with(&format!("{WITH_RULE}; TS.ADD raw 1 1"));
+        store.write(&format!("MOVE {key} 1; SELECT 1; MOVE {key} 0; SELECT 0; TS.ADD raw 10 1"));
+        assert_eq!(store.say("TS.RANGE sum - + LATEST"), "", "{key}");
+        assert_eq!(store.say("TS.RANGE raw - +"), "1 1 10 1", "{key}");
+    }
+}
+
+/// Restores a series with samples at these times, and a rule whose open bucket has so many.
+fn restore_crafted(times_ms: &[u64], bucket_samples: u64) -> String {
+    let mut writer = Writer::default();
+    let mut out = writer.module(&ModuleType { name: "TSDB-TYPE".into(), version: 7 });
+    out.string(b"raw");
+    // The retention, the chunk size, no compression, and the newest sample.
+    out.unsigned([0, 4096, 1, 0]);
+    out.doubles([0.0]);
+    // No count, policy, source or label, and one rule.
+    out.unsigned([0, 0, 0, 0, 1]);
+    out.string(b"variance");
+    out.unsigned([10, 0, Aggregator::VarP as u64, 0]);
+    out.doubles([0.0, 0.0]);
+    out.unsigned([bucket_samples]);
+    let samples: Vec<u8> = times_ms.iter().flat_map(|it| u128::from(*it).to_le_bytes()).collect();
+    out.unsigned([1, 0, times_ms.len() as u64, samples.len() as u64]);
+    out.string(&samples);
+    out.end();
+    let store = open(SimIo::new());
+    let mut session = store.server.connect(local_peer(1)).expect("accepted");
+    let restore = encode(&[&b"RESTORE"[..], b"raw", b"0", &payload::seal(writer)]);
+    text(&proceed(&store, &mut session, &restore).expect("a reply"))
+}
+
+#[test]
+fn restore_refuses_many_late_samples_and_numbers_out_of_range() {
+    assert_eq!(restore_crafted(&[1, 3, 2], 3), "OK");
+    let descending: Vec<u64> = (0..1000).rev().collect();
+    for (times_ms, bucket_samples) in [(&descending[..], 1), (&[1 << 63], 1), (&[1], u64::MAX)] {
+        let reply = restore_crafted(times_ms, bucket_samples);
+        assert!(reply.contains("Bad data format"), "{} {bucket_samples}: {reply}", times_ms[0]);
+    }
+}
+
+#[test]
+fn the_indexes_of_all_databases_share_half_of_the_budget() {
+    let mut store = open_with(SimIo::new(), |options| options.max_memory = 16 << 20);
+    // The test's own queries do all the work.
+    wait_until!(!LabelIndexes::of(&store.server).is_thread_running.swap(true, SeqCst));
+    // Each index takes about 5 MiB, mostly for the postings of these short labels.
+    let labels: Vec<String> = (0..100).map(|n| format!("{n} v")).collect();
+    let labels = labels.join(" ");
+    let fill_and_query = |store: &mut Store, db: u16| {
+        store.say(&format!("SELECT {db}"));
+        (0..1500).for_each(|n| _ = store.say(&format!("TS.CREATE {n} LABELS n {n} {labels}")));
+        store.say("TS.QUERYINDEX n=7")
+    };
+    assert_eq!(fill_and_query(&mut store, 0), "7");
+    let reply = fill_and_query(&mut store, 1);
+    assert!(reply.contains("OOM the labels"), "{reply}");
+    assert_eq!(last_reply(&mut store, "SELECT 0; FLUSHDB; SELECT 1; TS.QUERYINDEX n=7"), "7");
 }
 
 #[test]
