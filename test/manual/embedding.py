@@ -1,4 +1,4 @@
-"""The scenario for docs/guides/embedding.md."""
+"""The scenarios for the guides' examples in Elixir."""
 
 from getting_started import new_application, with_assertions
 from machines import Network
@@ -33,6 +33,18 @@ EVICTS = """
 for n <- 1..400, do: :ok = FerricStore.set(n, :binary.copy("x", 100_000), store: Shop.Cache)
 assert FerricStore.dbsize(store: Shop.Cache) in 1..110
 """
+
+
+def time_series(network: Network, pages: dict[str, Page]) -> None:
+    [example] = pages["time-series"].section("From Elixir")
+    shell, project = new_application(network.add_machine())
+    mix = project / "mix.exs"
+    mix.write_text(mix.read_text().replace("deps: deps()", f"deps: deps() ++ ({DEPENDENCIES})"))
+    start = 'Supervisor.start_link([{FerricStore, data_dir: "/tmp/data"}], strategy: :one_for_one)'
+    code = ["import ExUnit.Assertions", f"{{:ok, _}} = {start}", with_assertions(example.text)]
+    (project / "example.exs").write_text("\n".join(code))
+    shell.run("mix run example.exs")
+    example.has_run = True
 
 
 def guide(network: Network, pages: dict[str, Page]) -> None:

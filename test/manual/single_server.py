@@ -59,6 +59,13 @@ def search(network: Network, pages: dict[str, Page]) -> None:
     shell.expect("redis-cli INFO ferricstore", "search_scans:0")
 
 
+def time_series(network: Network, pages: dict[str, Page]) -> None:
+    server, shell = terminals(network)
+    server.serve()
+    for heading in ("Add samples", "Query a range", "Find series by label", "Downsample"):
+        shell.run(*pages["time-series"].section(heading))
+
+
 def troubleshooting(network: Network, pages: dict[str, Page]) -> None:
     server, shell = terminals(network)
     server.serve()

@@ -11,7 +11,8 @@ import single_server
 from machines import CHECKOUT, Network
 from pages import Page
 
-PAGES = ("getting-started/*.md", "operations/*.md", "guides/embedding.md", "guides/search.md")
+GUIDES = ("embedding", "search", "time-series")
+PAGES = ("getting-started/*.md", "operations/*.md", *(f"guides/{it}.md" for it in GUIDES))
 UNCHECKED_PAGES = {
     "deployment": "it needs Docker, Kubernetes and systemd; see the steps images and package",
     "kubernetes": "the step kubernetes runs it",
@@ -21,12 +22,14 @@ SCENARIOS = (
     getting_started.first_cluster,
     getting_started.elixir,
     embedding.guide,
+    embedding.time_series,
     single_server.backup,
     single_server.some_keys,
     single_server.damage,
     single_server.object_storage,
     single_server.trial_restore,
     single_server.search,
+    single_server.time_series,
     single_server.security,
     single_server.troubleshooting,
     cluster.runbook,
