@@ -5,39 +5,21 @@ import shlex
 from collections import Counter
 
 from generate import Generator
-from support import Client, Process, seed
+from support import Process, differential, seed
+from support.differential import text
 
 # They describe the format in which samples are stored.
 SIZES = (b"+memoryUsage\r\n", b"+chunkCount\r\n")
 OK = [b"+OK\r\n"]
 
 
-class RawClient(Client):
-    """Returns a reply as the list of its elements, each with all its bytes."""
-
-    def __init__(self, server: Process, protocol: int):
-        super().__init__(server.port)
-        self("HELLO", protocol)
+class RawClient(differential.RawClient):
+    """Hides the sizes."""
 
     def read(self):
-        elements, missing = [], 1
-        while missing:
-            if not (line := self.input.readline()):
-                raise ConnectionError("the server has closed the connection")
-            kind, missing = line[:1], missing - 1
-            if kind in b"*~%":
-                missing += max(0, int(line[1:])) * (2 if kind == b"%" else 1)
-            elif kind in b"$=" and int(line[1:]) >= 0:
-                line += self.input.read(int(line[1:]) + 2)
-            elif kind == b"," and len(line) > 18:
-                # Redis sometimes has a 17th digit where 16 give the same double.
-                line = b",%r\r\n" % float(line[1:])
-            elements.append(b":size\r\n" if elements and elements[-1] in SIZES else line)
-        return elements
-
-
-def text(elements):
-    return b"".join(elements).replace(b"\r\n", b" ").decode(errors="replace")
+        elements = super().read()
+        pairs = zip([None, *elements], elements)
+        return [b":size\r\n" if before in SIZES else it for before, it in pairs]
 
 
 def are_close(one, other):

@@ -34,9 +34,8 @@ chunks of TS.INFO DEBUG. A double of RESP3 always has its shortest form here. GR
 another order, which changes the last digits.
 """
 
-import random
-
 from support import Client, Refused
+from support.differential import Draws, fields
 
 REDUCERS = ["avg", "sum", "min", "max", "range", "count", "std.p", "std.s", "var.p", "var.s"]
 AGGREGATORS = [*REDUCERS, "first", "last", "twa"]
@@ -51,18 +50,15 @@ MAX_BUCKETS = 2000
 SCRIPT = "return redis.pcall(ARGV[1], KEYS[1], unpack(ARGV, 2))"
 
 
-def fields(flat):
-    return dict(zip(flat[::2], flat[1::2]))
-
-
-class Generator:
+class Generator(Draws):
     """Asks the reference for the state of a key, so each step must run before the next is made.
 
     Except for TS.MADD and label queries, the keys of a step have the same hash tag.
     """
 
     def __init__(self, seed: str, reference: Client, tags=("{a}",)):
-        self.random, self.reference, self.tags = random.Random(seed), reference, tags
+        super().__init__(seed)
+        self.reference, self.tags = reference, tags
         self.keys = [f"{tag}{number}" for tag in tags for number in range(KEYS_PER_TAG)]
         self.interval = self.pick(1, 10, 1000)
         self.start = self.pick(0, 1_700_000_000_000)
@@ -93,15 +89,6 @@ class Generator:
             self.script: 3,
         }
         return self.random.choices(list(weights), weights.values())[0]()
-
-    def pick(self, *choices):
-        return self.random.choice(choices)
-
-    def maybe(self, chance, *words):
-        return list(words) if self.random.random() < chance else []
-
-    def shuffled(self, *options):
-        return [word for option in self.random.sample(options, len(options)) for word in option]
 
     def key(self):
         return f"{self.tag}{self.random.randrange(KEYS_PER_TAG)}"

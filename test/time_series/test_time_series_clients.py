@@ -7,8 +7,9 @@ The commands are written after the programs' sources. The programs themselves do
 """
 
 import pytest
-from compare import Comparison, text
+from compare import Comparison
 from generate import REDUCERS
+from support.differential import text
 from weather import measurements
 
 DAY_MS = 86_400_000

@@ -6,21 +6,15 @@ replies, also across kills and compaction, with tiny pages, and with a tiny budg
 A round has 1,000 steps on new keys. test/time_series/generate.py lists what the commands avoid.
 """
 
-import shlex
 from collections import Counter
 
 import pytest
 from compare import Comparison
-from support import incompressible
+from support.differential import SETTINGS, check_mistakes, push_out_of_memory
 from support.machine import positive
 
 STEPS_PER_PART = 100
 PARTS = 10
-SETTINGS = {
-    "defaults": {},
-    "tiny_pages": {"page_size": 64},
-    "tiny_budget": {"max_memory": "16mb", "page_size": 1024},
-}
 SETUP = """
 SET text 1
 TS.CREATE s RETENTION 100 LABELS a 1
@@ -71,21 +65,7 @@ def pytest_addoption(parser):
 def test_mistakes_get_the_same_errors(stack, server, protocol):
     comparison = Comparison(stack().launch(), server().launch())
     comparison.send([line.split() for line in SETUP.strip().splitlines()])
-    differences = []
-    for beginning, endings in (line.split(":") for line in MISTAKES.strip().splitlines()):
-        for ending in endings.split("|"):
-            try:
-                comparison.send([shlex.split(beginning + " " + ending), ["DEL", "n"]], protocol)
-            except AssertionError as difference:
-                differences.append(str(difference))
-    assert not differences, "\n".join(differences)
-
-
-def push_out_of_memory(client):
-    """Uses other keys, with more data than the tiny budget."""
-    for number in range(400):
-        key = f"filler{number}"
-        client.pipeline([("SET", key, incompressible(number, 60_000)), ("GET", key)])
+    check_mistakes(MISTAKES, lambda command: comparison.send([command, ["DEL", "n"]], protocol))
 
 
 @pytest.mark.parametrize("settings", SETTINGS)

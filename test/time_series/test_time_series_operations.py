@@ -9,25 +9,31 @@ import itertools
 import random
 import shutil
 import struct
-import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from archive.servers import node_with, wait_for_archive
+from archive.servers import wait_for_archive
 from compare import Comparison
-from generate import AGGREGATORS, fields
+from generate import AGGREGATORS
 from migration.scenario import verify
 from migration.servers import cut_over
-from support import HOST, TIMEOUT_S, Server, form_cluster, launch_all, seed, wait_until
+from support import HOST, TIMEOUT_S, Server, launch_all, seed, wait_until
+from support.differential import fields
 from support.machine import prepare
+from support.operations import (
+    AT_ONCE,
+    SLOTS,
+    SOURCE,
+    await_copy,
+    follow,
+    leader_of,
+    repeat_during,
+    start_two_clusters,
+)
 
 STEPS = 400
-SOURCE = {"serve_replicas": "yes", "serve_replicas_modules": "yes", "page_size": 256}
-AT_ONCE = ["--repl-diskless-sync-delay", 0, "--propagation-error-behavior", "panic"]
-# The slot of the tag {a} is among these, and that of {b} is not.
-SLOTS = ["--slots", "8192-16383"]
 
 
 @pytest.fixture
@@ -78,27 +84,10 @@ def continue_on(comparison, server):
     comparison.check_contents()
 
 
-def write_during(comparison, *command, env=None):
-    with subprocess.Popen(list(map(str, command)), env=env) as program:
-        while program.poll() is None:
-            write(comparison, 20)
-    assert program.returncode == 0
-
-
-def follow_under_writes(comparison, source, target):
-    options = ["--follow", f"{HOST}:{source.port}", "--until-synced"]
-    write_during(comparison, target.program, "import", "-p", target.port, *options)
-
-
-def await_copy(source, copy):
-    marker = str(source.client()("INCR", "marker"))
-    wait_until("the copy has the last write", lambda: copy.connect()("GET", "marker") == marker)
-
-
 def test_a_live_migration_from_stack_and_back_ends_equal(compare, stack, server, release):
     old, new = launch_all([stack(*AT_ONCE), server(**SOURCE)])
     comparison = compare(old)
-    follow_under_writes(comparison, old, new)
+    follow(old, new, lambda: write(comparison, 20))
     write(comparison)
     pauser = old.client()
     cut_over(pauser, new.client())
@@ -244,7 +233,7 @@ def test_stack_loads_an_export(compare, stack, server):
 def test_a_standby_applies_each_sample_once_across_a_kill(compare, server, release):
     source, standby = launch_all([server(**SOURCE), server(page_size=1024)])
     comparison = compare(source)
-    follow_under_writes(comparison, source, standby)
+    follow(source, standby, lambda: write(comparison, 20))
     write(comparison)
     standby.kill()
     standby.launch()
@@ -269,21 +258,6 @@ def test_a_follower_serves_series_before_and_after_a_failover(compare, cluster):
     continue_on(comparison, leader)
 
 
-def leader_of(nodes):
-    return node_with(nodes, "ferricstore_cluster_role", "leader")
-
-
-def start_two_clusters(server):
-    """One that serves, and a node that waits to become a group of it."""
-    first, second = (form_cluster([server(page_size=256)])[0] for _ in range(2))
-    spec = second.setting("cluster_nodes")
-    second.configure(cluster_nodes=f"{first.setting('cluster_nodes')},{spec}")
-    first.launch().connect()
-    second.launch()
-    wait_until("the node has started", lambda: "no cluster yet" in second.output())
-    return first, second, spec
-
-
 def test_two_groups_answer_like_one_server_while_slots_move(compare, server):
     first, second, spec = start_two_clusters(server)
     first.tool("cluster", "add-group", spec, "--yes")
@@ -291,7 +265,7 @@ def test_two_groups_answer_like_one_server_while_slots_move(compare, server):
     assert int(first.client().info()["page_records"]) > 0
     for group, node in ((1, second), (0, first)):
         move = ["cluster", "move", *SLOTS, "--to", group, "--yes"]
-        write_during(comparison, first.program, *move, env=first.env)
+        repeat_during(lambda: write(comparison, 20), first.program, *move, env=first.env)
         continue_on(comparison, node)
 
 
