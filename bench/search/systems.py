@@ -13,6 +13,7 @@ from pathlib import Path
 from load import PostgresConnection, RespConnection, execute_prepared, message
 from search.peers import Peer
 from support import HOST, cpu_seconds, encode, wait_until
+from support.differential import fields
 
 NEIGHBORS = 10
 BATCH = 200
@@ -57,6 +58,16 @@ class System:
     def cpu_seconds(self):
         return self.by_process(cpu_seconds)
 
+    def cpu_seconds_since(self, before):
+        return sum(now - before.get(it, 0) for it, now in self.cpu_seconds().items())
+
+    def wait_until_indexed(self, count):
+        client, deadline = self.server.client(), time.monotonic() + INDEXING_TIMEOUT_S
+        while not self.is_indexed(client, count):
+            if time.monotonic() > deadline:
+                raise SystemExit(f"{self.name} has not finished indexing in {INDEXING_TIMEOUT_S} s")
+            time.sleep(0.05)
+
     def memory_mib(self):
         """The proportional set size, which counts memory that processes share only once."""
 
@@ -86,16 +97,10 @@ class Search(System):
             ]
         )
 
-    def wait_until_indexed(self, count):
-        client, deadline = self.server.client(), time.monotonic() + INDEXING_TIMEOUT_S
-        while time.monotonic() < deadline:
-            reply = client("FT.INFO", "i")
-            info = dict(zip(reply[::2], reply[1::2]))
-            state = [int(info.get(name, 0)) for name in ("num_docs", "indexing", "graph_backlog")]
-            if state == [count, 0, 0]:
-                return
-            time.sleep(0.25)
-        raise SystemExit(f"{self.name} has not finished indexing in {INDEXING_TIMEOUT_S} s")
+    def is_indexed(self, client, count):
+        info = fields(client("FT.INFO", "i"))
+        state = [int(info.get(name, 0)) for name in ("num_docs", "indexing", "graph_backlog")]
+        return state == [count, 0, 0]
 
     def nearest(self, vector, width):
         query = f"*=>[KNN {NEIGHBORS} @v $q EF_RUNTIME {width}]"
@@ -107,9 +112,17 @@ class Search(System):
 
 
 class VectorSets(System):
-    """With the default quantization to 8 bits."""
+    """FerricStore or Redis 8, with the default quantization to 8 bits."""
 
     def load(self, vectors):
+        self.put(vectors)
+        self.wait_until_indexed(len(vectors))
+
+    def is_indexed(self, client, count):
+        info = fields(client("VINFO", "v"))
+        return info["size"] == count and not info.get("graph-backlog")
+
+    def put(self, vectors):
         options = ("M", 16, "EF", 200)
         self.write(
             [("VADD", "v", "FP32", v.tobytes(), at, *options) for at, v in enumerate(vectors)]
