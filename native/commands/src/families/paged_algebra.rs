@@ -78,6 +78,10 @@ pub(crate) fn number(score: f64) -> f64 {
     if score.is_nan() { 0.0 } else { score }
 }
 
+fn until(count: usize, limit: usize) -> ControlFlow<()> {
+    if count < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+}
+
 /// Charges a result of up to `len` members with `bytes` in all that is built whole. False if it is
 /// too large for that, and needs an [`Output`].
 ///
@@ -302,13 +306,75 @@ impl<'k, 'e> Inputs<'k, 'e> {
         limit: usize,
     ) -> Result<usize, Fault> {
         locked.suspend(self.keys, Keep::Pages, move || {
-            let (by_size, mut count) = (self.by_size()?, 0);
-            self.filter((by_size[0], &by_size[1..]), true, &Unscored, &mut |batch| {
-                count += batch.len();
-                Ok(if count < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
-            })?;
-            Ok(count.min(limit))
+            let by_size = self.by_size()?;
+            self.count((by_size[0], &by_size[1..]), true, limit)
         })?
+    }
+
+    /// The number of members that only the first input has, up to `limit`. Releases the locks.
+    pub(crate) fn count_difference(
+        mut self,
+        locked: &mut Locked<'_, 'e>,
+        limit: usize,
+    ) -> Result<usize, Fault> {
+        locked.suspend(self.keys, Keep::Pages, move || {
+            let others: Vec<usize> =
+                self.by_size()?.into_iter().rev().filter(|&it| it > 0).collect();
+            self.count((0, &others), false, limit)
+        })?
+    }
+
+    /// The number of members that any input has, up to `limit`. Releases the locks.
+    ///
+    /// An input with pages may exceed memory, so the later inputs look their members up in it. The
+    /// members of the others are collected, so that many small inputs take no quadratic time.
+    pub(crate) fn count_union(
+        mut self,
+        locked: &mut Locked<'_, 'e>,
+        limit: usize,
+    ) -> Result<usize, Fault> {
+        let mut collected = Output::in_memory(locked);
+        locked.suspend(self.keys, Keep::Pages, move || {
+            let largest_first = self.by_size()?.into_iter().rev();
+            let (paged, whole): (Vec<usize>, Vec<usize>) = largest_first.partition(|&input| {
+                self.values[input].as_ref().is_some_and(|it| keyed::is_root(it.entry().meta))
+            });
+            let mut count = 0;
+            for (at, &input) in paged.iter().enumerate() {
+                count += match at {
+                    0 => self.read(input, |source| source.len())?,
+                    _ => self.count((input, &paged[..at]), false, limit - count)?,
+                };
+                if count >= limit {
+                    return Ok(limit);
+                }
+            }
+            for input in whole {
+                self.filter((input, &paged), false, &Unscored, &mut |batch| {
+                    collected.add(batch, &Unscored)?;
+                    Ok(until(count + collected.scores.len(), limit))
+                })?;
+                if count + collected.scores.len() >= limit {
+                    return Ok(limit);
+                }
+            }
+            Ok(count + collected.scores.len())
+        })?
+    }
+
+    /// The number of members that [`Inputs::filter`] passes on, up to `limit`.
+    fn count(
+        &mut self,
+        inputs: (usize, &[usize]),
+        wanted: bool,
+        limit: usize,
+    ) -> Result<usize, Fault> {
+        let mut count = 0;
+        self.filter(inputs, wanted, &Unscored, &mut |batch| {
+            count += batch.len();
+            Ok(until(count, limit))
+        })?;
+        Ok(count.min(limit))
     }
 
     /// Puts the entries with these ranks of the only input, a sorted set, into `output`.

@@ -102,6 +102,12 @@ const SYNOPSES: &[(&str, &str)] = &[
         "source:key destination:key wherefrom=<LEFT | RIGHT> whereto=<LEFT | RIGHT> timeout:double",
     ),
     (
+        "blmovem",
+        "source:key destination:key#1 wherefrom=<LEFT | RIGHT> whereto=<LEFT | RIGHT> \
+         timeout:double [how-many=(selector=<COUNT~count:integer | EXACTLY~exactly:integer> \
+         ordering=<OBO | BULK>)]",
+    ),
+    (
         "blmpop",
         "timeout:double numkeys:integer key:key+ where=<LEFT | RIGHT> [COUNT~count:integer]",
     ),
@@ -113,6 +119,7 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("bzpopmin", "key:key+ timeout:double"),
     ("cf.add", "key:key item:string"),
     ("cf.addnx", "key:key item:string"),
+    ("cf.compact", "key:key"),
     ("cf.count", "key:key item:string"),
     ("cf.debug", "key:key"),
     ("cf.del", "key:key item:string"),
@@ -494,6 +501,12 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("linsert", "key:key where=<BEFORE | AFTER> pivot:string element:string"),
     ("llen", "key:key"),
     ("lmove", "source:key destination:key#1 wherefrom=<LEFT | RIGHT> whereto=<LEFT | RIGHT>"),
+    (
+        "lmovem",
+        "source:key destination:key#1 wherefrom=<LEFT | RIGHT> whereto=<LEFT | RIGHT> \
+         [how-many=(selector=<COUNT~count:integer | EXACTLY~exactly:integer> \
+         ordering=<OBO | BULK>)]",
+    ),
     ("lmpop", "numkeys:integer key:key+ where=<LEFT | RIGHT> [COUNT~count:integer]"),
     ("lolwut", "[VERSION~version:integer]"),
     ("lpop", "key:key [count:integer]@6.2.0"),
@@ -581,6 +594,7 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("script|load", "script:string"),
     ("script|show", "sha1:string"),
     ("sdiff", "key:key+"),
+    ("sdiffcard", "numkeys:integer key:key+ [LIMIT~limit:integer]"),
     ("sdiffstore", "destination:key key:key#1+"),
     ("select", "index:integer"),
     (
@@ -628,6 +642,7 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("subscribe", "channel:string+"),
     ("substr", "key:key start:integer end:integer"),
     ("sunion", "key:key+"),
+    ("sunioncard", "numkeys:integer key:key+ [APPROX] [LIMIT~limit:integer]"),
     ("sunionstore", "destination:key key:key#1+"),
     ("sunsubscribe", "[shardchannel:string+]"),
     ("swapdb", "index1:integer index2:integer"),

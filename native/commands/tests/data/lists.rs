@@ -161,3 +161,60 @@ fn long_work_goes_to_a_dirty_scheduler() {
     store.run("LMOVE l m LEFT LEFT");
     assert_eq!(store.long_calls, before + 1);
 }
+
+#[test]
+fn lmovem_pushes_one_by_one_or_in_bulk_and_replies_in_the_order_of_the_destination() {
+    for (options, moved, destination, rotated) in [
+        ("LEFT LEFT COUNT 2 OBO", "21", "21x", "2134"),
+        ("LEFT LEFT COUNT 2 BULK", "12", "12x", "1234"),
+        ("LEFT RIGHT COUNT 2 OBO", "12", "x12", "3412"),
+        ("LEFT RIGHT EXACTLY 2 BULK", "12", "x12", "3412"),
+        ("RIGHT LEFT COUNT 2 OBO", "34", "34x", "3412"),
+        ("RIGHT LEFT COUNT 2 BULK", "34", "34x", "3412"),
+        ("RIGHT RIGHT EXACTLY 2 OBO", "43", "x43", "1243"),
+        ("RIGHT RIGHT COUNT 2 BULK", "34", "x34", "1234"),
+        ("LEFT LEFT COUNT 9 OBO", "4321", "4321x", "4321"),
+        ("RIGHT RIGHT EXACTLY 4 OBO", "4321", "x4321", "4321"),
+        ("RIGHT LEFT COUNT 9 BULK", "1234", "1234x", "1234"),
+        ("RIGHT LEFT", "4", "4x", "4123"),
+    ] {
+        let reply = |elements: &str| {
+            let bulks: String = elements.chars().map(|it| format!(" $1 {it}")).collect();
+            format!("*{}{bulks}", elements.len())
+        };
+        let mut store = Store::new();
+        for line in ["RPUSH a 1 2 3 4", "RPUSH b x", "COPY a same", "COPY a other"] {
+            store.run(line);
+        }
+        for keys in ["a b", "same same", "other new"] {
+            assert_eq!(store.run(&format!("LMOVEM {keys} {options}")), reply(moved), "{options}");
+        }
+        assert_eq!(all(&mut store, "a"), reply(&"1234".replace(|it| moved.contains(it), "")));
+        assert_eq!(all(&mut store, "b"), reply(destination), "{options}");
+        assert_eq!(all(&mut store, "same"), reply(rotated), "{options}");
+        assert_eq!(all(&mut store, "new"), reply(moved), "{options}");
+    }
+}
+
+#[test]
+fn lmovem_moves_nothing_if_it_is_refused_or_the_source_is_too_short() {
+    let mut store = Store::new();
+    store.run("RPUSH a 1 2");
+    store.run("SET s x");
+    for (arguments, reply) in [
+        ("none b LEFT LEFT", "*-1"),
+        ("none s LEFT LEFT COUNT 2 OBO", "*-1"),
+        ("a s LEFT LEFT EXACTLY 3 BULK", "*-1"),
+        ("a s LEFT LEFT COUNT 3 BULK", "-WRONGTYPE"),
+        ("s a LEFT LEFT", "-WRONGTYPE"),
+        ("a b LEFT LEFT COUNT 0 OBO", "-ERR count should be greater than 0"),
+        ("a b LEFT LEFT COUNT 1", "-ERR syntax error"),
+        ("a b LEFT LEFT COUNT 1 ALL", "-ERR syntax error"),
+        ("a b LEFT LEFT SOME 1 OBO", "-ERR syntax error"),
+        ("a b LEFT UP", "-ERR syntax error"),
+    ] {
+        assert!(store.run(&format!("LMOVEM {arguments}")).starts_with(reply), "{arguments}");
+    }
+    assert_eq!(all(&mut store, "a"), "*2 $1 1 $1 2");
+    assert_eq!(store.run("EXISTS b"), ":0");
+}

@@ -106,3 +106,10 @@ fn only_enabled_events_are_sent() {
     assert_eq!(events("Eg", &lines), ["0__:expire a", "0__:del a"]);
     assert_eq!(events("Em", &lines), ["0__:keymiss none"]);
 }
+
+#[test]
+fn lmovem_sends_one_push_event_and_one_pop_event() {
+    let lines =
+        ["RPUSH a 1 2", "LMOVEM a b LEFT LEFT EXACTLY 3 OBO", "LMOVEM a b RIGHT LEFT COUNT 2 OBO"];
+    assert_eq!(events("EA", &lines), ["0__:rpush a", "0__:lpush b", "0__:rpop a", "0__:del a"]);
+}

@@ -106,6 +106,21 @@ fn large_sets_are_combined_in_batches() {
     assert_eq!(run(&mut fixture, "SDIFF threes twos"), expected(|n| n % 3 == 0 && n % 2 != 0));
     assert_eq!(fixture.run("SINTERCARD 2 twos threes"), ":1000\r\n");
     assert_eq!(fixture.run("SINTERCARD 2 twos threes LIMIT 7"), ":7\r\n");
+    for (command, reply) in [
+        ("SUNIONCARD 2 twos threes", ":4000"),
+        ("SUNIONCARD 3 twos none threes APPROX LIMIT 0", ":4000"),
+        ("SUNIONCARD 3 twos threes twos LIMIT 3500 APPROX", ":3500"),
+        ("SUNIONCARD 2 none twos", ":3000"),
+        ("SDIFFCARD 2 threes twos", ":1000"),
+        ("SDIFFCARD 2 threes twos LIMIT 7", ":7"),
+        ("SDIFFCARD 2 twos twos", ":0"),
+        ("SDIFFCARD 2 none twos", ":0"),
+        ("SDIFFCARD 1 twos APPROX", "-ERR syntax error"),
+        ("SUNIONCARD 1 twos LIMIT -1", "-ERR LIMIT can't be negative"),
+        ("SUNIONCARD 0 twos", "-ERR numkeys should be greater than 0"),
+    ] {
+        assert_eq!(fixture.run(command).trim_end(), reply, "{command}");
+    }
     for (command, wanted) in [
         ("SINTERSTORE to twos threes", (|n| n % 6 == 0) as fn(usize) -> bool),
         ("SUNIONSTORE to twos threes", |n| n % 2 == 0 || n % 3 == 0),
@@ -192,6 +207,10 @@ fn combinations_of_all_forms_and_sizes_match_a_model() {
         for (name, expected) in [("INTER", common), ("UNION", &a | &others), ("DIFF", &a - &others)]
         {
             fixture.run(&format!("S{name}STORE result Sa Sb Sc"));
+            for limit in [limit, expected.len().max(2) - 1, expected.len() + 1] {
+                let count = fixture.run(&format!("S{name}CARD 3 Sa Sb Sc LIMIT {limit}"));
+                assert_eq!(count, format!(":{}\r\n", expected.len().min(limit)), "{name} {limit}");
+            }
             for command in ["S# Sa Sb Sc", "Z# 3 Za Zb Sc", "SMEMBERS result"] {
                 let mut found = bulks(&fixture.run(&command.replace('#', name)));
                 found.sort();

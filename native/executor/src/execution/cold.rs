@@ -107,7 +107,7 @@ fn end_read(entry: &CommandEntry, args: Args<'_>) -> Option<bool> {
     match entry.full_name.as_str() {
         "lpop" | "blpop" => Some(false),
         "rpop" | "brpop" | "rpoplpush" | "brpoplpush" => Some(true),
-        "lmove" | "blmove" => Some(is_option(arg(3)?, "RIGHT")),
+        "lmove" | "blmove" | "lmovem" | "blmovem" => Some(is_option(arg(3)?, "RIGHT")),
         "lmpop" | "blmpop" => Some(args.iter().any(|arg| is_option(arg, "RIGHT"))),
         "lindex" | "lrange" => match arg(2)? {
             b"0" => Some(false),

@@ -118,6 +118,26 @@ fn serving_a_waiter_can_unblock_others() {
     assert_eq!(fixture.run("DBSIZE"), ":0\r\n");
 }
 
+#[test]
+fn blmovem_with_exactly_waits_until_the_list_is_long_enough_and_lets_others_pass() {
+    let mut fixture = Fixture::new();
+    fixture.run("RPUSH a 1");
+    let mut exact = Waiting::with(&fixture, "BLMOVEM a b LEFT RIGHT 0 EXACTLY 3 BULK");
+    fixture.run("RPUSH a 2");
+    assert!(!exact.is_woken());
+    fixture.run("DEL a");
+    let mut any = Waiting::with(&fixture, "BLMOVEM a c LEFT LEFT 0 COUNT 5 OBO");
+    let mut next = Waiting::with(&fixture, "BLPOP b 0");
+    fixture.run("RPUSH a 3 4");
+    assert_eq!(any.reply(&fixture), "*2\r\n$1\r\n4\r\n$1\r\n3\r\n");
+    fixture.run("RPUSH a 5 6");
+    assert!(!exact.is_woken());
+    fixture.run("RPUSH a 7 8");
+    assert_eq!(exact.reply(&fixture), "*3\r\n$1\r\n5\r\n$1\r\n6\r\n$1\r\n7\r\n");
+    assert_eq!(next.reply(&fixture), "*2\r\n$1\r\nb\r\n$1\r\n5\r\n");
+    assert_eq!(fixture.run("LLEN a"), ":1\r\n");
+}
+
 /// A waiter's reply depends on the write that served it.
 #[test]
 fn a_reply_waits_for_the_log_as_the_change_does() {

@@ -6,7 +6,7 @@
 const NAMES: &str = "\
     @array @graph @vectorset arcount ardel ardelrange arget argetrange argrep arinfo \
     arinsert arlastitems arlen armget armset arnext arop arring arscan arseek arset bf.load \
-    cf.compact client|import-source clusterscan cluster|cancelslotmigrations cluster|flushslot \
+    client|import-source clusterscan cluster|cancelslotmigrations cluster|flushslot \
     cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|syncslots ft._debug \
     ft._dropifx ft.add ft.debug ft.drop ft.synadd ft.syndump ft.synupdate host: post sflush \
     stralgo tfcall tfcallasync tfunction trimslots vadd vcard vdim vemb vgetattr vinfo vismember \

@@ -147,30 +147,41 @@ impl<'c> Edit<'c> {
     /// Moves fingerprints from the newest layers to free slots in older ones and drops the emptied
     /// layers. Stops at the first layer that cannot be emptied.
     pub fn compact(&mut self) {
-        while self.layers.len() > 1 && self.empty_last() {
+        while self.layers.len() > 1 && self.empty(self.layers.len() - 1) {
             self.layers.pop();
         }
         self.deletes = 0;
         self.changed = true;
     }
 
-    /// Moves the newest layer's fingerprints to older layers. Returns whether all of them moved.
-    fn empty_last(&mut self) -> bool {
-        let last = self.layers.len() - 1;
+    /// Like [`Edit::compact`], but goes on below a layer that cannot be emptied. That makes room
+    /// in the layers between, which stay.
+    pub fn compact_all(&mut self) {
+        self.changed |= self.layers.len() > 1 || self.deletes > 0;
+        for layer in (1..self.layers.len()).rev() {
+            if self.empty(layer) && layer + 1 == self.layers.len() {
+                self.layers.pop();
+            }
+        }
+        self.deletes = 0;
+    }
+
+    /// Moves a layer's fingerprints to older layers. Returns whether all of them moved.
+    fn empty(&mut self, source: usize) -> bool {
         let size = usize::from(self.shape.bucket_size);
         let mut emptied = true;
-        for at in 0..self.layers[last].buckets as usize * size {
-            let [print] = self.layers[last].draft.get(at);
+        for at in 0..self.layers[source].buckets as usize * size {
+            let [print] = self.layers[source].draft.get(at);
             if print == 0 {
                 continue;
             }
             let home = (at / size) as u64;
             let homes = [home, other_home(print, home)];
-            let free = (0..last).find_map(|layer| Some((layer, self.find(layer, homes, 0)?)));
+            let free = (0..source).find_map(|layer| Some((layer, self.find(layer, homes, 0)?)));
             match free {
                 Some((layer, place)) => {
                     self.layers[layer].draft.set(place, [print]);
-                    self.layers[last].draft.set(at, [0]);
+                    self.layers[source].draft.set(at, [0]);
                 }
                 None => emptied = false,
             }

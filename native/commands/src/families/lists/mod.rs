@@ -5,6 +5,7 @@ mod pop;
 mod push;
 mod read;
 mod relocate;
+mod relocate_many;
 mod search;
 mod streamed;
 #[cfg(test)]
@@ -124,6 +125,17 @@ pub static COMMANDS: &[Command] = &[
         ..WAIT
     },
     Command {
+        name: "blmovem",
+        arity: -6,
+        flags: &[Flag::Write, Flag::DenyOom, Flag::Blocking],
+        keys: MOVE.keys,
+        since: "8.10.0",
+        summary: "Moves elements from an end of a list to an end of another; waits for them.",
+        complexity: "O(N) for N elements moved",
+        handler: Some(wait::blmovem),
+        ..WAIT
+    },
+    Command {
         name: "brpoplpush",
         arity: 4,
         flags: &[Flag::Write, Flag::DenyOom, Flag::Blocking],
@@ -215,6 +227,15 @@ pub static COMMANDS: &[Command] = &[
         since: "6.2.0",
         summary: "Moves an element from an end of a list to an end of another, or of the same.",
         handler: Some(relocate::lmove),
+        ..MOVE
+    },
+    Command {
+        name: "lmovem",
+        arity: -5,
+        since: "8.10.0",
+        summary: "Moves elements from an end of a list to an end of another, or of the same.",
+        complexity: "O(N) for N elements moved",
+        handler: Some(relocate_many::lmovem),
         ..MOVE
     },
     Command {

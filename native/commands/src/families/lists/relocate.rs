@@ -79,7 +79,7 @@ pub(super) fn try_relocate(
 }
 
 /// Records the push and pop events.
-fn note(
+pub(super) fn note(
     events: &Events<'_>,
     (source, from, emptied): (&Key<'_>, End, bool),
     (target, to): (&Key<'_>, End),

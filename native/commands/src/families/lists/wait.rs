@@ -1,4 +1,4 @@
-//! BLPOP, BRPOP, BLMPOP, BLMOVE and BRPOPLPUSH: the blocking list commands.
+//! BLPOP, BRPOP, BLMPOP, BLMOVE, BLMOVEM and BRPOPLPUSH: the blocking list commands.
 
 use ferric_values::Kind;
 use ferric_values::list::End;
@@ -6,6 +6,7 @@ use ferric_values::list::End;
 use super::parse_end;
 use super::pop::try_pop_many;
 use super::relocate::try_relocate;
+use super::relocate_many::{Move, try_move};
 use crate::arguments::{parse_multi_pop, parse_timeout};
 use crate::context::{Args, BlockRequest, Context};
 use crate::fault::Outcome;
@@ -40,6 +41,14 @@ pub fn blmpop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 pub fn blmove(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (from, to) = (parse_end(args[3])?, parse_end(args[4])?);
     relocate(ctx, args, from, to, args[5])
+}
+
+/// `BLMOVEM source destination LEFT|RIGHT LEFT|RIGHT timeout [COUNT|EXACTLY count OBO|BULK]`
+pub fn blmovem(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let wanted = Move::parse(args[3], args[4], &args[6..])?;
+    let timeout_ms = parse_timeout(ctx.now_ms(), args[5])?;
+    let request = BlockRequest::new(args, &args[1..2], Kind::List, timeout_ms);
+    try_move(ctx, args, wanted, Some(request))
 }
 
 /// `BRPOPLPUSH source destination timeout`

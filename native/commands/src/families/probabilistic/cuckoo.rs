@@ -105,6 +105,15 @@ pub static COMMANDS: &[Command] = &[
         ..WRITE_FAST
     },
     Command {
+        name: "cf.compact",
+        arity: 2,
+        flags: &[Flag::Write],
+        complexity: "O(k * n) for k layers of n bytes",
+        summary: "Moves the items of a cuckoo filter to its older layers, and drops emptied ones.",
+        handler: Some(compact),
+        ..WRITE_SLOW
+    },
+    Command {
         name: "cf.count",
         arity: 3,
         summary: "Returns how often an item is probably in a cuckoo filter.",
@@ -379,6 +388,27 @@ fn del(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         edit.compact();
     }
     ctx.reply.boolean(deleted);
+    let Some(delta) = edit.into_delta() else { return Ok(()) };
+    let change = held.change(held.meta, &delta, 1)?;
+    commit(&mut locked, &[(key, change)])
+}
+
+/// `CF.COMPACT key`
+fn compact(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    const MISSING: Fault = Fault::error("Cuckoo filter was not found");
+    let key = ctx.key(args[1]);
+    let lookup = Lookup::new(ctx);
+    let mut locked = ctx.access.acquire(&key)?;
+    let held = match lookup.modify_as::<Cuckoo>(&mut locked, &key) {
+        Err(fault) if fault == WRONG_TYPE => return Err(MISSING),
+        held => held?.ok_or(MISSING)?,
+    };
+    let parts = held.view.parts()?;
+    let scanned_bytes = parts.tables().iter().skip(1).map(|table| table.len()).sum();
+    lookup.bound(scanned_bytes, MAX_COPY / 8)?;
+    let mut edit = Edit::new(parts);
+    edit.compact_all();
+    ctx.reply.ok();
     let Some(delta) = edit.into_delta() else { return Ok(()) };
     let change = held.change(held.meta, &delta, 1)?;
     commit(&mut locked, &[(key, change)])

@@ -51,34 +51,95 @@ pub fn sdiffstore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `SINTERCARD numkeys key [key ...] [LIMIT limit]`
 pub fn sintercard(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let (argv, limit) = parse_sintercard(args)?;
+    count(ctx, Operation::Intersection, args)
+}
+
+/// `SUNIONCARD numkeys key [key ...] [APPROX] [LIMIT limit]`
+pub fn sunioncard(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    count(ctx, Operation::Union, args)
+}
+
+/// `SDIFFCARD numkeys key [key ...] [LIMIT limit]`
+pub fn sdiffcard(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    count(ctx, Operation::Difference, args)
+}
+
+fn count(ctx: &mut Context<'_, '_>, operation: Operation, args: Args<'_>) -> Outcome {
+    let (argv, limit) = parse_count(operation, args)?;
     ctx.bound(argv.len(), MAX_KEYS)?;
     let lookup = Lookup::new(ctx);
     let keys: Vec<Key<'_>> = argv.iter().map(|arg| ctx.key(arg)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
     let lens = look_up(&mut locked, &lookup, &keys)?;
-    let count = count_common(&mut locked, lookup, &keys, lens, limit)?;
+    let count = match operation {
+        Operation::Intersection => count_common(&mut locked, lookup, &keys, lens, limit)?,
+        Operation::Union => count_union(&mut locked, lookup, &keys, lens, limit)?,
+        Operation::Difference if operation.cancels(&keys) => 0,
+        Operation::Difference => count_difference(&mut locked, lookup, &keys, lens, limit)?,
+    };
     ctx.reply.integer(count as i64);
     Ok(())
 }
 
-/// The keys and the limit.
-fn parse_sintercard<'a>(args: Args<'a>) -> Result<(Args<'a>, usize), Fault> {
-    const NEGATIVE: &str = "ERR LIMIT can't be negative";
+/// The keys, and the limit, which is `usize::MAX` if there is none.
+fn parse_count<'a>(operation: Operation, args: Args<'a>) -> Result<(Args<'a>, usize), Fault> {
     let count = parse_at_least(1, args[1], "ERR numkeys should be greater than 0")?;
     let (keys, mut options) = args[2..]
         .split_at_checked(count)
         .ok_or(Fault::error("ERR Number of keys can't be greater than number of args"))?;
     let mut limit = 0;
-    while let [arg, rest @ ..] = options {
-        let [value, rest @ ..] = rest else { return Err(SYNTAX) };
-        if !is_option(arg, "LIMIT") {
-            return Err(SYNTAX);
+    loop {
+        options = match options {
+            [] => return Ok((keys, if limit == 0 { usize::MAX } else { limit })),
+            // It permits an estimate, and the exact count is one.
+            [arg, rest @ ..] if operation == Operation::Union && is_option(arg, "APPROX") => rest,
+            [arg, value, rest @ ..] if is_option(arg, "LIMIT") => {
+                limit = parse_at_least(0, value, "ERR LIMIT can't be negative")?;
+                rest
+            }
+            _ => return Err(SYNTAX),
         }
-        limit = parse_at_least(0, value, NEGATIVE)?;
-        options = rest;
     }
-    Ok((keys, limit))
+}
+
+fn count_union(
+    locked: &mut Locked<'_, '_>,
+    lookup: Lookup<'_>,
+    keys: &[Key<'_>],
+    lens: PerInput,
+    limit: usize,
+) -> Result<usize, Fault> {
+    let largest = lens.iter().copied().max().unwrap_or(0);
+    if largest >= limit || largest == lens.iter().sum::<usize>() {
+        return Ok(largest.min(limit));
+    }
+    if let Some(inputs) = Inputs::of(locked, &lookup, keys)? {
+        return inputs.count_union(locked, limit);
+    }
+    let mut count = 0;
+    let mut sources = Sources { lookup, values: lookup.keep_all(locked, keys)?, keys, lens };
+    sources.union(limit, &mut |_| count += 1, |bytes| charge_copies(bytes as u64))?;
+    Ok(count.min(limit))
+}
+
+fn count_difference(
+    locked: &mut Locked<'_, '_>,
+    lookup: Lookup<'_>,
+    keys: &[Key<'_>],
+    lens: PerInput,
+    limit: usize,
+) -> Result<usize, Fault> {
+    let others: usize = lens[1..].iter().sum();
+    if others == 0 || lens[0].saturating_sub(others) >= limit {
+        return Ok(lens[0].min(limit));
+    }
+    if let Some(inputs) = Inputs::of(locked, &lookup, keys)? {
+        return inputs.count_difference(locked, limit);
+    }
+    let mut count = 0;
+    let mut sources = Sources { lookup, values: lookup.keep_all(locked, keys)?, keys, lens };
+    sources.difference_by_lookup(limit, &mut |_| count += 1)?;
+    Ok(count)
 }
 
 fn reply(ctx: &mut Context<'_, '_>, operation: Operation, argv: Args<'_>) -> Outcome {
@@ -109,8 +170,10 @@ fn reply(ctx: &mut Context<'_, '_>, operation: Operation, argv: Args<'_>) -> Out
     };
     match operation {
         Operation::Intersection => sources.intersection(usize::MAX, &mut write)?,
-        Operation::Union => sources.union(&mut write, |bytes| charge_copies(bytes as u64))?,
-        Operation::Difference => sources.difference_by_lookup(&mut write)?,
+        Operation::Union => {
+            sources.union(usize::MAX, &mut write, |bytes| charge_copies(bytes as u64))?
+        }
+        Operation::Difference => sources.difference_by_lookup(usize::MAX, &mut write)?,
     }
     ctx.reply.end_deferred_set(mark, count);
     Ok(())
@@ -190,12 +253,21 @@ impl Sources<'_, '_, '_> {
         self.lookup.bound(bytes, MAX_COPY)
     }
 
-    /// Visits each member of any set once. `charge` may refuse the memory that this takes so far.
-    fn union(&mut self, visit: &mut dyn FnMut(&[u8]), charge: fn(usize) -> Outcome) -> Outcome {
+    /// Visits each member of any set once, and begins no further set after `limit` members.
+    /// `charge` may refuse the memory that this takes so far.
+    fn union(
+        &mut self,
+        limit: usize,
+        visit: &mut dyn FnMut(&[u8]),
+        charge: fn(usize) -> Outcome,
+    ) -> Outcome {
         self.bound_all()?;
         let mut seen = self.empty_union();
         let mut charged = Ok(());
         for index in 0..self.keys.len() {
+            if seen.count() >= limit {
+                break;
+            }
             let is_last = index + 1 == self.keys.len();
             self.source(index)?.each(|score, member| {
                 if charged.is_ok() && (index == 0 || seen.find(member).is_none()) {
@@ -210,12 +282,12 @@ impl Sources<'_, '_, '_> {
         charged
     }
 
-    /// Visits the members of the first set that no other has.
-    fn difference_by_lookup(&mut self, visit: &mut dyn FnMut(&[u8])) -> Outcome {
+    /// Visits up to `limit` members of the first set that no other has.
+    fn difference_by_lookup(&mut self, limit: usize, visit: &mut dyn FnMut(&[u8])) -> Outcome {
         let mut others: PerInput = (1..self.keys.len()).collect();
         // The largest is the most likely to have a member.
         others.sort_by_key(|index| std::cmp::Reverse(self.lens[*index]));
-        self.filter(0, &others, false, usize::MAX, visit)
+        self.filter(0, &others, false, limit, visit)
     }
 
     /// The result as a set.
@@ -225,9 +297,9 @@ impl Sources<'_, '_, '_> {
         match operation {
             Operation::Intersection => self.intersection(usize::MAX, add)?,
             // A result that may be large is built in pages instead.
-            Operation::Union => self.union(add, |_| Ok(()))?,
+            Operation::Union => self.union(usize::MAX, add, |_| Ok(()))?,
             Operation::Difference if is_lookup_cheaper(&self.lens) => {
-                self.difference_by_lookup(add)?
+                self.difference_by_lookup(usize::MAX, add)?
             }
             Operation::Difference => {
                 self.bound_all()?;

@@ -102,15 +102,11 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "sintercard",
-        arity: -3,
-        flags: &[Flag::Readonly, Flag::MovableKeys],
-        keys: &[counted_keys(&["RO", "access"], 1)],
-        tips: &[],
         since: "7.0.0",
         summary: "Counts the members that several sets have in common, up to a limit.",
         complexity: "O(N*M) for M sets, the smallest of them with N members",
         handler: Some(algebra::sintercard),
-        ..SLOW
+        ..COUNT
     },
     Command {
         name: "sinterstore",
@@ -130,6 +126,12 @@ pub static COMMANDS: &[Command] = &[
         ..SLOW
     },
     Command {
+        name: "sunioncard",
+        summary: "Counts the members of several sets together, up to a limit.",
+        handler: Some(algebra::sunioncard),
+        ..COUNT
+    },
+    Command {
         name: "sunionstore",
         summary: "Stores the members of several sets together as a set.",
         handler: Some(algebra::sunionstore),
@@ -143,6 +145,12 @@ pub static COMMANDS: &[Command] = &[
         complexity: "O(N) for sets of N members together",
         handler: Some(algebra::sdiff),
         ..SLOW
+    },
+    Command {
+        name: "sdiffcard",
+        summary: "Counts the members of a set that are in no other of several, up to a limit.",
+        handler: Some(algebra::sdiffcard),
+        ..COUNT
     },
     Command {
         name: "sdiffstore",
@@ -179,6 +187,17 @@ const SLOW: Command = Command {
     categories: &["read", "set", "slow"],
     tips: &["nondeterministic_output_order"],
     ..READ
+};
+
+/// Defaults for commands that count the members of a combination of sets.
+const COUNT: Command = Command {
+    arity: -3,
+    flags: &[Flag::Readonly, Flag::MovableKeys],
+    keys: &[counted_keys(&["RO", "access"], 1)],
+    tips: &[],
+    since: "8.10.0",
+    complexity: "O(N) for sets of N members together",
+    ..SLOW
 };
 
 /// Defaults for commands that change members.

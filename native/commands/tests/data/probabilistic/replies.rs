@@ -133,6 +133,8 @@ fn cuckoo_filters() {
         ("CF.ADD s a", WRONG_TYPE),
         ("CF.EXISTS s a", ":0"),
         ("CF.DEL s a", "-Not found"),
+        ("CF.COMPACT s", "-Cuckoo filter was not found"),
+        ("CF.COMPACT none", "-Cuckoo filter was not found"),
         ("CF.SCANDUMP a 0", "*2 :0 $-1"),
         ("CF.SCANDUMP f1 -1", "-Invalid position"),
         ("CF.LOADCHUNK f1 1 x", "-ERR item exists"),
@@ -360,4 +362,19 @@ fn t_digests() {
         ("SET s x", "+OK"),
         ("TDIGEST.ADD s 1", WRONG_TYPE),
     ]);
+}
+
+#[test]
+fn compacting_a_cuckoo_filter_drops_the_layers_that_it_can_empty() {
+    let mut fixture = Fixture::asynchronous();
+    let items: Vec<String> = (0..74).map(|number| number.to_string()).collect();
+    fixture.run("CF.RESERVE f 16");
+    fixture.run(&format!("CF.INSERT f ITEMS {}", items.join(" ")));
+    for item in &items[..5] {
+        fixture.run(&format!("CF.DEL f {item}"));
+    }
+    assert!(fixture.run("CF.DEBUG f").contains("items:69 deletes:5 filters:6"));
+    assert_eq!(fixture.run("CF.COMPACT f"), "+OK\r\n");
+    assert!(fixture.run("CF.DEBUG f").contains("items:69 deletes:0 filters:5"));
+    assert!(!fixture.run(&format!("CF.MEXISTS f {}", items[5..].join(" "))).contains(":0"));
 }

@@ -127,6 +127,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "BRPOP list 1",
     "BLMPOP 1 1 list RIGHT",
     "BLMOVE list new LEFT RIGHT 1",
+    "BLMOVEM list new LEFT RIGHT 1 EXACTLY 2 BULK",
     "BRPOPLPUSH list new 1",
     "LSET list 1 x",
     "LSET list 9 x",
@@ -134,6 +135,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "LREM list 0 a",
     "LTRIM list 1 2",
     "LMOVE list list LEFT RIGHT",
+    "LMOVEM list list LEFT LEFT COUNT 3 OBO",
     "RPOPLPUSH list new",
     "RPOPLPUSH new list",
     // Hashes
@@ -221,6 +223,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "CF.INSERT new ITEMS a b",
     "CF.INSERTNX cuckoo ITEMS a b",
     "CF.DEL cuckoo a",
+    "CF.COMPACT cuckoo",
     "CF.LOADCHUNK new 1 {cuckoo}",
     "CMS.INITBYDIM new 10 2",
     "CMS.INITBYPROB new 0.1 0.1",

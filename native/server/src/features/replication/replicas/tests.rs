@@ -200,6 +200,21 @@ fn a_push_to_an_expired_list_replaces_it() {
     assert!(replica.changes(&mut store).ends_with("RESTORE l"));
 }
 
+#[test]
+fn lmovem_is_sent_as_pushes_and_trims_that_never_empty_a_rotated_list() {
+    let mut store = source();
+    store.write(&format!("RPUSH a 1 2 {0}; RPUSH b {0}; RPUSH a x; RPUSH b x", elements(20)));
+    let mut replica = Replica::synced(&store);
+    store.write("LMOVEM a b LEFT RIGHT COUNT 2 OBO");
+    assert_eq!(replica.changes(&mut store), "LTRIM a 2 -1; RPUSH b 1 2");
+    store.write("LMOVEM a a LEFT LEFT COUNT 99 OBO");
+    let changes = replica.changes(&mut store);
+    assert!(
+        changes.starts_with("LPUSH a e") && changes.ends_with(" x; LTRIM a 0 -22"),
+        "{changes}"
+    );
+}
+
 /// Runs `commands` while the key `a` has a large value.
 fn assert_changes_of_large_value(commands: &str, expected: &str) {
     for (page_size, add) in [(0, "SADD"), (1024, "SADD"), (1024, "RPUSH")] {

@@ -31,6 +31,8 @@ const COMMANDS: &[&str] = &[
     "RPOP %l %n",
     "LMPOP 2 %l %l %end COUNT %n",
     "LMOVE %l %l %end %end",
+    "LMOVEM %l %l %end %end COUNT %n OBO",
+    "LMOVEM %l %l %end %end EXACTLY %n BULK",
     "LINDEX %l %i",
     "LRANGE %l %i %i",
     "LSET %l %i %e",

@@ -26,6 +26,7 @@ const READS: &[(&str, &str)] = &[
     ("LLEN,SORT_RO", "list"),
     ("LINDEX list,LPOS list,LRANGE list 0", "1"),
     ("SCARD,SMEMBERS,SRANDMEMBER,SDIFF,SINTER,SUNION,SINTERCARD 1", "set"),
+    ("SUNIONCARD 1,SDIFFCARD 1", "set"),
     ("SISMEMBER,SMISMEMBER,SSCAN", "set 0"),
     ("HGETALL,HKEYS,HVALS,HLEN,HRANDFIELD,DUMP,FT.GET index,FT.MGET index", "hash"),
     ("HGET,HMGET,HEXISTS,HSTRLEN", "hash b"),
