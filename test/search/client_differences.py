@@ -15,15 +15,12 @@ INTENDED_FAILURES = {
         # FT.PROFILE has the query's tree instead of Redis's iterators.
         "test_profile_limited": "IndexError",
         "test_profile_query_params": "IndexError",
-        # FILTER is refused, and the test then drops the index.
+        # SCORE_FIELD is refused, and the test then drops the index.
         "test_index_definition": "Unknown Index name",
         # The other messages give their reason.
         "test_expire": "`TEMPORARY` is not supported",
         "test_phonetic_matcher": "`PHONETIC` is not supported",
-        "test_skip_initial_scan": "`SKIPINITIALSCAN` is not supported",
-        "test_syndump": "unknown command 'FT.SYNUPDATE'",
-        "test_synupdate": "unknown command 'FT.SYNUPDATE'",
-        "test_parsed_commands_execute_in_pipeline": "unknown command 'FT.SYNUPDATE'",
+        "test_synupdate": "`EXPANDER` is not supported",
         "test_search_commands_in_pipeline": "cannot be used in the transaction that creates",
     },
 }

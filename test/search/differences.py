@@ -8,8 +8,9 @@ difference is accepted if Redis then agrees with FerricStore.
 
 The generator also avoids two cases of dialect 3 on JSON. Redis omits a returned field that is an
 empty array, and its expressions do not take a loaded string as a string. And it avoids `@f:` with
-an INFIELDS that lacks `f`, after which Redis can ignore conditions on tags. The differences of
-aggregations are in docs/reference/aggregation.md.
+an INFIELDS that lacks `f`, after which Redis can ignore conditions on tags, and a FILTER of
+FT.CREATE on a missing field, with which Redis indexes a written document but not an existing one.
+The differences of aggregations are in docs/reference/aggregation.md.
 """
 
 SETUP = [
@@ -56,6 +57,8 @@ ERRORS = [
     "FT.TAGVALS none g",
     "FT.SPELLCHECK none word",
     "FT.MGET none key",
+    "FT.SYNDUMP none",
+    "FT.SYNUPDATE none group word",
     "FT.ALIASADD a none",
     "FT.ALIASUPDATE a none",
     "FT.ALIASDEL none",

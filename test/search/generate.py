@@ -35,6 +35,14 @@ COMPUTED_TEXTS = [
     "timefmt(@u * 999999, '%b %Y')",
 ]
 FILTERS = ["@x >= 2", "@m < 9 && @u > 3", "@k != 'ab'"]
+# For FT.CREATE. They read only what every document has, or test for it.
+INDEX_FILTERS = [
+    "@m > 0",
+    "@k != 'ab' && @u % 5 != 1",
+    "!startswith(@__key, 'd1') || @m < 3",
+    "exists(@l)",
+    "lower(@k) != 'red'",
+]
 # A `?` stands for a column of numbers.
 REDUCERS = [
     *(f"{name} 1 @?" for name in ("SUM", "MIN", "MAX", "AVG", "STDDEV", "COUNT_DISTINCT")),
@@ -80,10 +88,25 @@ class Round:
             "v": "VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2",
         }
         words = ["FT.CREATE", "i", "ON", "JSON" if self.is_json else "HASH", "PREFIX", "1", "d"]
-        words += self.pick(["", "", "STOPWORDS 0", "STOPWORDS 2 is the"]).split() + ["SCHEMA"]
+        words += self.pick(["", "", "STOPWORDS 0", "STOPWORDS 2 is the"]).split()
+        words += ["FILTER", self.pick(INDEX_FILTERS)] if self.chance(0.3) else []
+        words += ["SKIPINITIALSCAN", "SCHEMA"] if self.chance(0.2) else ["SCHEMA"]
         for name, kind in fields.items():
             words += ([f"$.{name}", "AS"] if self.is_json else []) + [name, *kind.split()]
         return [*words]
+
+    def synonyms(self) -> list[Command]:
+        """Groups that may overlap. Redis needs them before the documents."""
+        groups = range(self.pick([0, 0, 2, 4]))
+        # From dialect 2 on, Redis does not look for the synonyms of a number.
+        words = [it for it in [*PROSE, *SHARED, "Blue", "unused"] if not it.isdigit()]
+        # It misjudges the distance of two words of one group, and `query` gives these a $slop.
+        words = [it for it in words if it not in ("red", "café")]
+        # Without the option, Redis would scan the keys that FT.CREATE has skipped.
+        return [
+            ["FT.SYNUPDATE", "i", f"g{it % 3}", "SKIPINITIALSCAN", *self.random.sample(words, 3)]
+            for it in groups
+        ]
 
     def text(self, words: list[str]) -> str:
         def word() -> str:
@@ -228,6 +251,7 @@ class Round:
         if self.chance(0.8):
             return [*words, "NOCONTENT", "LIMIT", "0", str(DOCUMENTS)]
         returned = self.pick(["", "RETURN 2 k n", "RETURN 3 t AS text", "RETURN 1 __key"]).split()
+        returned += ["WITHSORTKEYS"] if self.chance(0.3) else []
         window = [str(self.random.randint(0, 3)), str(self.random.randint(1, 5))]
         return [*words, *returned, "SORTBY", "u", self.pick(["ASC", "DESC"]), "LIMIT", *window]
 

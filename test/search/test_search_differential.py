@@ -27,7 +27,7 @@ MAX_SHOWN = 12
 # The name of an index of one document, and the key of that.
 ALONE = "alone"
 # One of these begins the options that do not decide which documents match.
-AFTER_QUERY = ("RETURN", "SORTBY", "NOCONTENT", "LOAD", "GROUPBY")
+AFTER_QUERY = ("RETURN", "SORTBY", "NOCONTENT", "LOAD", "GROUPBY", "WITHSORTKEYS")
 
 
 def pytest_addoption(parser):
@@ -47,7 +47,13 @@ def comparable(command: Sequence[str | bytes], reply: Any) -> Any:
     """Without what is unspecified: the order of fields, and of hits that are ranked by score."""
     if isinstance(reply, Refused):
         return str(reply)
+    if command[0] == "FT.SYNDUMP":
+        # Our lower case has only one sigma. The client reads each byte as a character.
+        final, sigma = (it.encode().decode("latin-1") for it in "ςσ")
+        return {word.replace(final, sigma): groups for word, groups in zip(reply[::2], reply[1::2])}
     total, *items = reply
+    if "NOCONTENT" in command and "WITHSORTKEYS" in command:
+        return total, dict(zip(items[::2], items[1::2]))
     if "NOCONTENT" in command:
         return total, sorted(items)
     for at, item in enumerate(items):
@@ -89,7 +95,7 @@ class Comparison:
                 self.fail("error text", command, theirs, own)
 
     def agrees_on_single_documents(
-        self, command: Command, schema: Command, documents: list[Command]
+        self, command: Command, setup: list[Command], documents: list[Command]
     ) -> bool:
         """Whether the queries' matches differ, and Redis takes our side for each document alone."""
         end = next((at for at, it in enumerate(command) if it in ("PARAMS", "DIALECT")), None)
@@ -104,23 +110,37 @@ class Comparison:
         for write, key, *contents in documents:
             if (key in theirs[1]) != (key in own[1]):
                 alone = ["FT.SEARCH", ALONE, *(ALONE if it == key else it for it in query)]
-                create = [ALONE if it in ("i", "d") else it for it in schema]
-                steps = [create, [write, ALONE, *contents], alone, ["FT.DROPINDEX", ALONE, "DD"]]
-                if self.clients[0].pipeline([*steps, ["DEL", ALONE]])[2][0] != (key in own[1]):
+                create = [[ALONE if it in ("i", "d") else it for it in step] for step in setup]
+                steps = [*create, [write, ALONE, *contents], alone, ["FT.DROPINDEX", ALONE, "DD"]]
+                if self.clients[0].pipeline([*steps, ["DEL", ALONE]])[-3][0] != (key in own[1]):
                     return False
         return True
 
     def check_round(self, number: int) -> None:
         generator = Round(f"{seed()}/{number}")
         schema, documents = generator.schema(), [*map(generator.document, range(DOCUMENTS))]
-        self.prepare([schema, *documents])
+        synonyms = generator.synonyms()
+        early = documents[:5] if "SKIPINITIALSCAN" in schema else []
+        self.prepare([*early, schema, *synonyms, *documents[len(early) :]])
         commands = [generator.command() for _ in range(COMMANDS_PER_ROUND)]
+        # The synonyms and documents of the index, about which there can be no dispute.
+        contents: list[Command] = [["FT.SYNDUMP", "i"]]
+        # Redis cannot sort by `n` if a JSON document has an array there.
+        for key in "mk" if generator.is_json else "mkn":
+            contents += [["FT.SEARCH", "i", "*", "NOCONTENT", "WITHSORTKEYS", "SORTBY", key]]
+            contents[-1] += ["LIMIT", "0", str(DOCUMENTS)]
+        for command, theirs, own in self.replies(contents):
+            if theirs != own:
+                self.fail(f"round {number}", command, theirs, own)
+        # A disputed document is in the index, and is tested alone under another key.
+        at = schema.index("FILTER") if "FILTER" in schema else len(schema)
+        setup = [schema[:at] + schema[at + 2 :], *synonyms]
         for command, theirs, own in self.replies(commands):
             if isinstance(theirs, str) and theirs.startswith("Syntax error"):
                 self.counts[
                     "refused by both" if isinstance(own, str) else "accepted only here"
                 ] += 1
-            elif theirs != own and self.agrees_on_single_documents(command, schema, documents):
+            elif theirs != own and self.agrees_on_single_documents(command, setup, documents):
                 self.counts["equal for single documents"] += 1
             elif theirs != own:
                 self.fail(f"round {number}", command, theirs, own)

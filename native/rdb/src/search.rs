@@ -4,6 +4,8 @@
 //! ignores. Redis Stack writes one record with all its indexes, which is translated into such
 //! arguments here. Its layout is that of the files that RediSearch 2.10 writes.
 
+use std::collections::BTreeSet;
+
 use crate::Error;
 use crate::encode::Writer;
 use crate::input::Input;
@@ -58,13 +60,17 @@ pub const ALIAS: &[u8] = b"(alias)";
 /// The first argument of a dictionary of `FT.SPELLCHECK`. Its name and its words follow.
 pub const DICTIONARY: &[u8] = b"(dictionary)";
 
-/// The name under which an [`ALIAS`] or a [`DICTIONARY`] is listed among the indexes. Release 0.2.0
-/// takes it for an index that it cannot use, and keeps it.
+/// The first argument of the synonyms of an index. The name of that follows, and then the name of a
+/// group and one of its words in turn.
+pub const SYNONYMS: &[u8] = b"(synonyms)";
+
+/// The name under which an [`ALIAS`], a [`DICTIONARY`] or [`SYNONYMS`] are listed among the indexes.
+/// A release that lacks them takes the entry for an index that it cannot use, and keeps it.
 pub fn listed_name(kind: &[u8], name: &[u8]) -> Vec<u8> {
     [kind, b" ", name].concat()
 }
 
-/// The definition of a search index, or else an [`ALIAS`] or a [`DICTIONARY`].
+/// The definition of a search index, or else an [`ALIAS`], a [`DICTIONARY`] or [`SYNONYMS`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SearchIndex {
     /// The database of its keys.
@@ -73,32 +79,67 @@ pub struct SearchIndex {
     pub name: Vec<u8>,
     /// The arguments of `FT.CREATE` after the name.
     pub arguments: Vec<Vec<u8>>,
-    /// What belongs to the index, but cannot be given to `FT.CREATE`.
-    pub lost: Vec<&'static str>,
 }
 
 impl SearchIndex {
-    /// Whether it is neither an alias nor a dictionary.
+    /// Whether it is an index itself.
     pub fn is_index(&self) -> bool {
-        self.arguments.first().is_none_or(|kind| kind != ALIAS && kind != DICTIONARY)
+        self.arguments
+            .first()
+            .is_none_or(|kind| ![ALIAS, DICTIONARY, SYNONYMS].contains(&&kind[..]))
     }
 
-    /// The command that creates it, which succeeds if it exists.
-    pub fn create_command(&self) -> Vec<&[u8]> {
-        let arguments: Vec<&[u8]> = self.arguments.iter().map(Vec::as_slice).collect();
-        match arguments[..] {
-            [ALIAS, ref rest @ ..] => [&[&b"FT.ALIASUPDATE"[..]], rest].concat(),
-            [DICTIONARY, ref rest @ ..] => [&[&b"FT.DICTADD"[..]], rest].concat(),
-            _ => [&[b"FT._CREATEIFNX", &self.name[..]], &arguments[..]].concat(),
+    /// The name of the index that an alias or synonyms belong to.
+    pub fn owner(&self) -> Option<&[u8]> {
+        match &self.arguments[..] {
+            [kind, _, index] if kind == ALIAS => Some(index),
+            [kind, index, ..] if kind == SYNONYMS => Some(index),
+            _ => None,
         }
     }
 
-    /// The command that removes it, which succeeds if it is missing.
+    /// Whether the commands that create it turn an existing `older` into it.
+    pub fn supersedes(&self, older: &SearchIndex) -> bool {
+        let is_same_entry = (self.db, &self.name) == (older.db, &older.name);
+        is_same_entry
+            && match self.synonyms().zip(older.synonyms()) {
+                Some((own, older)) => own.is_superset(&older),
+                None => self.arguments == older.arguments,
+            }
+    }
+
+    fn synonyms(&self) -> Option<BTreeSet<&[Vec<u8>]>> {
+        let [kind, _, pairs @ ..] = &self.arguments[..] else { return None };
+        (kind == SYNONYMS).then(|| pairs.chunks_exact(2).collect())
+    }
+
+    /// The commands that create it, which succeed if it exists.
+    pub fn create_commands(&self) -> Vec<Vec<&[u8]>> {
+        let arguments: Vec<&[u8]> = self.arguments.iter().map(Vec::as_slice).collect();
+        match arguments[..] {
+            [ALIAS, ref rest @ ..] => vec![[&[&b"FT.ALIASUPDATE"[..]], rest].concat()],
+            [DICTIONARY, ref rest @ ..] => vec![[&[&b"FT.DICTADD"[..]], rest].concat()],
+            [SYNONYMS, index, ref pairs @ ..] => {
+                let groups = pairs.as_chunks::<2>().0.chunk_by(|a, b| a[0] == b[0]);
+                // With the option, no word is mistaken for it.
+                let commands = groups.map(|pairs| {
+                    let head = [b"FT.SYNUPDATE", index, pairs[0][0], b"SKIPINITIALSCAN"];
+                    head.into_iter().chain(pairs.iter().map(|[_, word]| *word)).collect()
+                });
+                commands.collect()
+            }
+            _ => vec![[&[b"FT._CREATEIFNX", &self.name[..]], &arguments[..]].concat()],
+        }
+    }
+
+    /// The command that removes it, which succeeds if it is missing. Synonyms can be removed only
+    /// with their index.
     pub fn drop_command(&self) -> Vec<&[u8]> {
         let arguments: Vec<&[u8]> = self.arguments.iter().map(Vec::as_slice).collect();
         match arguments[..] {
             [ALIAS, name, ..] => vec![b"FT._ALIASDELIFX", name],
             [DICTIONARY, ref rest @ ..] => [&[&b"FT.DICTDEL"[..]], rest].concat(),
+            [SYNONYMS, index, ..] => vec![b"FT._DROPINDEXIFX", index],
             _ => vec![b"FT._DROPINDEXIFX", &self.name],
         }
     }
@@ -169,7 +210,7 @@ impl Record {
         (0..self.number()?).map(|_| item(self)).collect()
     }
 
-    /// An index, and then its aliases.
+    /// An index, and then its aliases and synonyms.
     fn index(&mut self) -> Option<Vec<SearchIndex>> {
         let mut index = SearchIndex { name: self.string()?, ..SearchIndex::default() };
         let (flags, fields) = (self.number()?, self.list(Record::field)?);
@@ -183,10 +224,7 @@ impl Record {
         if flags & HAS_STOPWORDS != 0 {
             index.add_list("STOPWORDS", self.list(Record::string)?);
         }
-        if flags & HAS_SYNONYMS != 0 {
-            self.list(|record| record.string().and_then(|_| record.list(Record::string)))?;
-            index.lost.push("synonyms of search indexes");
-        }
+        let synonyms = if flags & HAS_SYNONYMS != 0 { self.synonyms(&index.name)? } else { vec![] };
         let timeout_ms = self.number()?;
         if flags & IS_TEMPORARY != 0 {
             index.add(["TEMPORARY", &(timeout_ms / 1000).to_string()]);
@@ -200,7 +238,19 @@ impl Record {
         index.add(STORED_DETAILS.iter().filter(|(flag, _)| flags & flag == 0).map(|it| it.1));
         index.add(["SCHEMA"]);
         index.arguments.extend(fields.into_iter().flat_map(|field| field.arguments));
-        Some([vec![index], aliases].concat())
+        Some([vec![index], aliases, synonyms].concat())
+    }
+
+    /// The entry for the synonyms of an index, unless it has no word.
+    fn synonyms(&mut self, index: &[u8]) -> Option<Vec<SearchIndex>> {
+        let words = self.list(|record| Some((record.string()?, record.list(Record::string)?)))?;
+        let pairs = words.iter().flat_map(|(word, groups)| groups.iter().map(move |it| [it, word]));
+        // Each group then takes one command.
+        let pairs: BTreeSet<[&Vec<u8>; 2]> = pairs.collect();
+        let mut entry = SearchIndex { name: listed_name(SYNONYMS, index), ..Default::default() };
+        entry.add([SYNONYMS, index]);
+        entry.add(pairs.iter().flatten());
+        Some(if pairs.is_empty() { Vec::new() } else { vec![entry] })
     }
 
     /// The arguments for one field.

@@ -9,11 +9,15 @@ use ferric_values::json::path::{Budget, Path};
 use ferric_values::numbers::parse_f64;
 use xxhash_rust::xxh3::Xxh3Default;
 
+use crate::context::{Context, WorkMeter};
 use crate::error::{Error, Result, excerpt, invalid};
 use crate::geo::Point;
 use crate::language::{Language, STEM_MARKER};
 use crate::limits::MAX_FIELD_VALUES;
-use crate::schema::{Definition, Field, FieldType, KeyType, Stemming, VectorOptions};
+use crate::row::{Cell, Row};
+use crate::schema::{
+    Definition, Field, FieldType, Filter, KeyType, Property, Stemming, VectorOptions,
+};
 use crate::shape::Shape;
 use crate::vector::{self, Vector};
 use crate::words;
@@ -26,6 +30,10 @@ const POSITIONS_BETWEEN_VALUES: u32 = 100;
 pub(crate) const DETACHED: u32 = 1 << 31;
 const _: () =
     assert!(MAX_FIELD_VALUES * (POSITIONS_BETWEEN_VALUES as usize + 1) < DETACHED as usize);
+
+/// How often the evaluation of a `FILTER` may poll its context. That is after about half a million
+/// units of work, or 128 MiB of values.
+const MAX_FILTER_POLLS: u32 = 256;
 
 /// The value of a key.
 #[derive(Clone, Copy)]
@@ -69,8 +77,46 @@ struct Analyzer<'a> {
 }
 
 impl Definition {
-    /// Reads the indexed fields of a value. If one does not fit its field, the document records
-    /// the failure, and [`Index::put`](crate::Index::put) leaves the key out and counts it.
+    /// The document of a key, or `None` if the index's `FILTER` rejects it. If the filter cannot be
+    /// evaluated, the document records that as its failure.
+    pub fn document(&self, key: &[u8], source: Source<'_>) -> Option<Document> {
+        match self.filter.as_ref().map_or(Ok(true), |it| self.passes(it, key, source)) {
+            Ok(passes) => passes.then(|| self.extract(source)),
+            Err(cause) => {
+                let values = Err(invalid!("FILTER: {cause}"));
+                Some(Document {
+                    fingerprint: fingerprint(&values, &[]),
+                    values,
+                    converted: Vec::new(),
+                })
+            }
+        }
+    }
+
+    fn passes(&self, filter: &Filter, key: &[u8], source: Source<'_>) -> Result<bool> {
+        let cell = |property: &Property| match (property, source) {
+            (Property::Key, _) => Ok(Cell::Text(key.into())),
+            (Property::Field(at), _) => first_value(&self.fields[*at], source),
+            (Property::Other(name), Source::Hash(pairs)) => {
+                Ok(hash_field(pairs, name).map_or(Cell::Missing, |text| Cell::Text(text.into())))
+            }
+            (Property::Other(_), Source::Json(_)) => Ok(Cell::Missing),
+        };
+        let cells = filter.properties.iter().map(cell).collect::<Result<_>>()?;
+        // A count, unlike a time limit, gives every node the same result.
+        let polls = std::cell::Cell::new(0);
+        let interrupted = &|| polls.replace(polls.get() + 1) >= MAX_FILTER_POLLS;
+        let context = Context { now_ms: 0, visible: None, interrupted, grant_memory: &|_| true };
+        let row = Row { cells, rest: Vec::new() };
+        filter.expression.holds(&row, &WorkMeter::new(&context)).map_err(|error| match error {
+            Error::Interrupted => invalid!("the expression takes too many steps"),
+            error => error,
+        })
+    }
+
+    /// Reads the indexed fields of a value, regardless of a `FILTER`. If one does not fit its field,
+    /// the document records the failure, and [`Index::put`](crate::Index::put) leaves the key out
+    /// and counts it.
     pub fn extract(&self, source: Source<'_>) -> Document {
         let analyzer = Analyzer { definition: self, language: self.language_of(source) };
         let mut converted = Vec::new();
@@ -121,6 +167,29 @@ impl Definition {
             _ => Err(invalid!("the key is not a JSON document")),
         }
     }
+}
+
+/// The value of a field for the index's `FILTER`. Of several in JSON, that is the first.
+fn first_value(field: &Field, source: Source<'_>) -> Result<Cell> {
+    let found = match (source, &field.path) {
+        (Source::Json(root), Some(path)) => find(path, root)?,
+        (Source::Json(_), None) => Vec::new(),
+        (Source::Hash(pairs), _) => {
+            let Some(text) = hash_field(pairs, &field.identifier) else { return Ok(Cell::Missing) };
+            let number = matches!(field.kind, FieldType::Numeric).then(|| parse_f64(text));
+            return Ok(number.flatten().map_or_else(|| Cell::Text(text.into()), Cell::Stored));
+        }
+    };
+    let first = match found[..] {
+        [Json::Array(elements), ..] => elements.front(),
+        _ => found.first().copied(),
+    };
+    Ok(match first {
+        None => Cell::Missing,
+        Some(Json::String(text)) => Cell::Text(text.as_bytes().into()),
+        Some(Json::Boolean(value)) => Cell::Stored(u8::from(*value).into()),
+        Some(value) => value.as_f64().map_or(Cell::Null, Cell::Stored),
+    })
 }
 
 pub(crate) fn hash_field<'a>(pairs: &[(&[u8], &'a [u8])], name: &[u8]) -> Option<&'a [u8]> {

@@ -3,6 +3,12 @@
 /// Total bytes of the arguments of `FT.CREATE`.
 pub const MAX_DEFINITION_BYTES: usize = 256 << 10;
 
+/// Bytes of an index's synonyms, in which each word counts with the name of its group.
+pub const MAX_SYNONYM_BYTES: usize = 256 << 10;
+
+/// Groups of synonyms that one word belongs to.
+pub const MAX_GROUPS_PER_WORD: usize = 256;
+
 /// Fields in a schema.
 pub const MAX_FIELDS: usize = 1024;
 

@@ -278,7 +278,7 @@ const SYNOPSES: &[(&str, &str)] = &[
     (
         "ft.create",
         "index:string [ON~type=<HASH | JSON>] [prefixes=(PREFIX~count:integer prefix:string+)] \
-         [option:string+] SCHEMA~field:string+",
+         [FILTER~expression:string] [SKIPINITIALSCAN] [option:string+] SCHEMA~field:string+",
     ),
     ("ft.cursor|del", "index:string cursor:integer"),
     ("ft.cursor|read", "index:string cursor:integer [COUNT~count:integer]"),
@@ -299,7 +299,7 @@ const SYNOPSES: &[(&str, &str)] = &[
     ),
     (
         "ft.search",
-        "index:string query:string [NOCONTENT] [WITHSCORES] \
+        "index:string query:string [NOCONTENT] [WITHSCORES] [WITHSORTKEYS] \
          [return=(RETURN~count:integer field:string+)] \
          [sortby=(SORTBY~field:string [order=<ASC | DESC>])] \
          [limit=(LIMIT~offset:integer count:integer)] [SCORER~scorer:string] \
@@ -311,6 +311,8 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("ft.sugdel", "key:key string:string"),
     ("ft.sugget", "key:key prefix:string [FUZZY] [WITHSCORES] [WITHPAYLOADS] [MAX~max:integer]"),
     ("ft.suglen", "key:key"),
+    ("ft.syndump", "index:string"),
+    ("ft.synupdate", "index:string group:string [SKIPINITIALSCAN] word:string+"),
     ("ft.tagvals", "index:string field:string"),
     ("function|delete", "library-name:string"),
     ("function|flush", "[async=<ASYNC | SYNC>]"),

@@ -87,8 +87,10 @@ pub(super) fn spread_of(full_name: &str, command: &Command) -> Spread {
             Spread::Shared(Merge::Custom)
         }
         "ft.dictadd" | "ft.dictdel" | "ft.config|set" => Spread::Shared(First),
-        "ft.cursor|read" | "ft.cursor|del" => Spread::Shared(Merge::Custom),
-        "ft.config|get" | "ft.dictdump" | "ft.explain" | "ft.explaincli" => Spread::Any,
+        "ft.synupdate" | "ft.cursor|read" | "ft.cursor|del" => Spread::Shared(Merge::Custom),
+        "ft.config|get" | "ft.dictdump" | "ft.syndump" | "ft.explain" | "ft.explaincli" => {
+            Spread::Any
+        }
         "ts.mget" | "ts.mrange" | "ts.mrevrange" | "ts.queryindex" | "ts.querylabels" => {
             Spread::Shared(Merge::Custom)
         }

@@ -15,7 +15,7 @@ fn first_item(file: &[u8]) -> Option<Item> {
 fn indexes_of_redis_stack_become_commands() {
     let Some(Item::SearchIndexes(mut indexes)) = first_item(FILE) else { panic!("no indexes") };
     indexes.sort_by(|a, b| a.name.cmp(&b.name));
-    let commands = indexes.iter().map(|it| it.create_command().join(&b' '));
+    let commands = indexes.iter().flat_map(|it| it.create_commands()).map(|it| it.join(&b' '));
     assert_eq!(
         commands.map(|it| String::from_utf8(it).expect("text")).collect::<Vec<_>>(),
         [
@@ -30,7 +30,6 @@ fn indexes_of_redis_stack_become_commands() {
              v VECTOR FLAT 6 TYPE FLOAT64 DIM 3 DISTANCE_METRIC COSINE",
         ]
     );
-    assert!(indexes.iter().all(|index| index.lost.is_empty()));
 }
 
 #[test]

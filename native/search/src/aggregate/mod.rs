@@ -1,28 +1,19 @@
 //! The steps of `FT.AGGREGATE`. Rows pass through them one at a time, and only sorting and grouping
 //! hold any back.
 
-mod dates;
-mod expression;
-mod function;
 mod group;
-mod parse;
 mod pipeline;
 mod reducer;
 mod route;
 mod sort;
-mod strings;
 
-use crate::error::Result;
-pub(crate) use expression::Expression;
+use crate::expression::{ColumnLookup, Expression};
 pub(crate) use pipeline::Pipeline;
 pub(crate) use reducer::Reducer;
 pub use reducer::seed_samples;
 pub use route::Delivery;
 pub(crate) use route::Route;
 pub(crate) use sort::{SortColumn, compare_rows};
-
-/// Gives the position of the column with a name.
-pub(crate) type ColumnLookup<'a> = &'a mut dyn FnMut(&[u8]) -> Result<usize>;
 
 /// Columns are given by their positions.
 pub(crate) enum Step {

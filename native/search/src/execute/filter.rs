@@ -62,8 +62,8 @@ impl Execution<'_> {
                 let (mut terms, mut exact) = (Vec::new(), Vec::new());
                 for field in fields.iter() {
                     self.expand(*field, pattern, &mut terms)?;
-                    if let Pattern::Stemmed { word, .. } = pattern {
-                        exact.extend(self.find_term(*field, word));
+                    if let Pattern::Stemmed { .. } | Pattern::Synonyms(..) = pattern {
+                        exact.extend(pattern.word().and_then(|it| self.find_term(*field, it)));
                     }
                 }
                 if exact.len() == terms.len() {

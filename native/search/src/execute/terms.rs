@@ -1,5 +1,7 @@
 //! Finding the indexed tags and words that a pattern stands for.
 
+use std::collections::BTreeSet;
+
 use roaring::{MultiOps, RoaringBitmap};
 
 use super::Execution;
@@ -42,6 +44,18 @@ impl<'a> Execution<'a> {
             Pattern::Exact(text) => found.extend(self.find_term(field, text)),
             Pattern::Stemmed { word, stem } => {
                 found.extend(dictionary.forms(word, stem).map(|term| FieldTerm { field, term }));
+            }
+            Pattern::Synonyms(own, groups) => {
+                let start = found.len();
+                self.expand(field, own, found)?;
+                let mut seen: BTreeSet<TermId> = found[start..].iter().map(|it| it.term).collect();
+                for word in groups.iter().flat_map(|group| &group.words) {
+                    self.meter.spend(1 + word.len() / SIZE_PER_WORK)?;
+                    if let Some(term) = dictionary.find(word).filter(|term| seen.insert(*term)) {
+                        self.count_expansion()?;
+                        found.push(FieldTerm { field, term });
+                    }
+                }
             }
             _ => {
                 for (text, term) in dictionary.written_with_prefix(pattern.prefix()) {

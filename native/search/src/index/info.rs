@@ -80,6 +80,9 @@ fn write(name: &[u8], definition: &Definition, statistics: &Statistics, out: &mu
     let prefixes = definition.prefixes().iter().map(|prefix| Item::Text(prefix)).collect();
     let attributes = definition.fields.iter().map(|field| attribute(field, out.protocol()));
     let mut rules = vec![("key_type", Item::name(key_type)), ("prefixes", Item::List(prefixes))];
+    if let Some(filter) = &definition.filter {
+        rules.push(("filter", Item::Text(&filter.text)));
+    }
     if definition.language != Language::ENGLISH {
         rules.push(("default_language", Item::name(definition.language.name)));
     }

@@ -77,6 +77,18 @@ impl Index {
         }
     }
 
+    /// Leaves out a key that the `FILTER` rejects. If one of its hash fields expires before it does,
+    /// the filter may then accept it, so it is kept for [`Index::due`].
+    pub fn exclude(&mut self, key: &[u8], stamp: Stamp) {
+        const NO_FINGERPRINT: u128 = 0;
+        if stamp.refresh_at_ms == stamp.expires_at_ms {
+            self.remove(key);
+        } else if let Some(id) = self.table.put(key, NO_FINGERPRINT, stamp) {
+            self.table.indexed.remove(id);
+            self.fields.iter_mut().for_each(|field| field.set(id, None));
+        }
+    }
+
     /// Removes a key. Returns whether it was present.
     pub fn remove(&mut self, key: &[u8]) -> bool {
         let Some(id) = self.table.remove(key) else { return false };

@@ -4,11 +4,11 @@ use ferric_values::numbers::parse_f64;
 
 use super::parse::Parser;
 use super::precedence::Operator;
-use super::scanner::unescape;
 use super::text::empty_not_indexed;
 use super::{Clause, Pattern};
 use crate::error::{Result, excerpt, invalid};
 use crate::geo::{Point, unit_meters};
+use crate::scanner::unescape;
 use crate::schema::FieldType;
 use crate::shape::{Relation, Shape};
 use crate::words::{fold, is_word_byte, with_other_sigma};

@@ -1,6 +1,7 @@
 //! The reply of `FT.EXPLAIN`: the syntax tree of a query, in Redis's notation.
 
 use super::{Clause, Pattern, Proximity, Query};
+use crate::error::excerpt;
 use crate::schema::Definition;
 
 struct Printer<'a> {
@@ -123,15 +124,22 @@ impl Printer<'_> {
                 format!("@{}:", if names.is_empty() { "NULL".into() } else { names.join("|") })
             }
         };
-        let Pattern::Stemmed { word, stem } = pattern else {
-            return self.line(&format!("{scope}{}", describe(pattern)));
+        let (own, groups) = match pattern {
+            Pattern::Synonyms(own, groups) => (&**own, &groups[..]),
+            Pattern::Stemmed { .. } => (pattern, &[][..]),
+            _ => return self.line(&format!("{scope}{}", describe(pattern))),
         };
-        let [word, stem] = [word, stem].map(|text| String::from_utf8_lossy(text));
         self.node(&format!("{scope}UNION {{"), "", |printer| {
-            printer.line(&word);
-            printer.line(&format!("+{stem}(expanded)"));
-            if stem != word {
-                printer.line(&format!("{stem}(expanded)"));
+            printer.line(&describe(own));
+            for group in groups {
+                printer.line(&format!("~{}(expanded)", excerpt(&group.name)));
+            }
+            if let Pattern::Stemmed { word, stem } = own {
+                let text = String::from_utf8_lossy(stem);
+                printer.line(&format!("+{text}(expanded)"));
+                if stem != word {
+                    printer.line(&format!("{text}(expanded)"));
+                }
             }
         });
     }
@@ -141,6 +149,7 @@ fn describe(pattern: &Pattern) -> String {
     let text = String::from_utf8_lossy;
     match pattern {
         Pattern::Exact(word) | Pattern::Stemmed { word, .. } => text(word).into_owned(),
+        Pattern::Synonyms(own, _) => describe(own),
         Pattern::Prefix(prefix) => format!("PREFIX{{{}*}}", text(prefix)),
         Pattern::Suffix(suffix) => format!("SUFFIX{{*{}}}", text(suffix)),
         Pattern::Infix(finder) => format!("INFIX{{*{}*}}", text(finder.needle())),

@@ -7,7 +7,6 @@ mod parse;
 mod pattern;
 mod precedence;
 mod restriction;
-pub(crate) mod scanner;
 mod text;
 mod vector;
 

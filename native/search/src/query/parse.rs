@@ -14,11 +14,11 @@
 use std::sync::Arc;
 
 use super::precedence::{Operator, Token};
-use super::scanner::{Scanner, unescape};
 use super::{Clause, Pattern, Proximity, Query, QueryOptions, VectorClause};
 use crate::arguments::{integer, keyword, non_negative};
 use crate::error::{Result, invalid, unsupported};
 use crate::limits::{MAX_CLAUSES, MAX_LIST_ITEMS, MAX_QUERY_BYTES, MAX_QUERY_NESTING};
+use crate::scanner::{Scanner, unescape};
 use crate::schema::Definition;
 use crate::words::{operand_len, space_len};
 
@@ -316,8 +316,8 @@ fn remove_stems(clause: &mut Clause) {
         Clause::And(parts, _) | Clause::Or(parts) => parts.iter_mut().for_each(remove_stems),
         Clause::Weighted(_, inner) => remove_stems(inner),
         Clause::Word(_, pattern) => {
-            if let Pattern::Stemmed { word, .. } = pattern {
-                *pattern = Pattern::Exact(std::mem::take(word));
+            if let Some(word) = pattern.word() {
+                *pattern = Pattern::Exact(word.to_vec());
             }
         }
         _ => (),

@@ -3,6 +3,7 @@
 use ferric_values::pattern;
 use memchr::memmem::Finder;
 
+use crate::synonyms::Groups;
 use crate::words::is_within_edits;
 
 /// The text is folded unless the field is case-sensitive.
@@ -13,6 +14,8 @@ pub(crate) enum Pattern {
         word: Vec<u8>,
         stem: Vec<u8>,
     },
+    /// An exact or stemmed word, and the words of its groups as they are written.
+    Synonyms(Box<Pattern>, Groups),
     Prefix(Vec<u8>),
     Suffix(Vec<u8>),
     Infix(Box<Finder<'static>>),
@@ -41,6 +44,7 @@ impl Pattern {
     pub fn word(&self) -> Option<&[u8]> {
         match self {
             Pattern::Exact(word) | Pattern::Stemmed { word, .. } => Some(word),
+            Pattern::Synonyms(own, _) => own.word(),
             _ => None,
         }
     }
@@ -63,6 +67,9 @@ impl Pattern {
             Pattern::Exact(exact) => text == exact,
             Pattern::Stemmed { word, stem } => {
                 text == word || text == stem || own_stem == Some(stem)
+            }
+            Pattern::Synonyms(own, groups) => {
+                own.matches(text, own_stem) || groups.iter().any(|it| it.words.contains(text))
             }
             Pattern::Prefix(prefix) => text.starts_with(prefix),
             Pattern::Suffix(suffix) => text.ends_with(suffix),

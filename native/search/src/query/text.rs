@@ -207,11 +207,20 @@ impl<'a> Parser<'a> {
         let is_stemmed = |field: &usize| {
             matches!(self.definition.fields[*field].kind, FieldType::Text { stemmed: true, .. })
         };
-        if self.options.verbatim || !self.scope.iter().any(is_stemmed) {
+        if self.options.verbatim {
             return self.word_clause(Pattern::Exact(word));
         }
-        let stem = self.options.language.query_stem(&word).unwrap_or_else(|| word.clone());
-        self.word_clause(Pattern::Stemmed { word, stem })
+        let groups = self.definition.synonyms.groups_of(&word).cloned();
+        let own = if self.scope.iter().any(is_stemmed) {
+            let stem = self.options.language.query_stem(&word).unwrap_or_else(|| word.clone());
+            Pattern::Stemmed { word, stem }
+        } else {
+            Pattern::Exact(word)
+        };
+        self.word_clause(match groups {
+            Some(groups) => Pattern::Synonyms(Box::new(own), groups),
+            None => own,
+        })
     }
 
     pub fn word_clause(&mut self, pattern: Pattern) -> Clause {

@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use super::common::{CommonOptions, aliased, property};
 use super::{Column, CursorOptions, Loader, Origin, Output, Plan};
-use crate::aggregate::{Expression, Reducer, SortColumn, Step};
+use crate::aggregate::{Reducer, SortColumn, Step};
 use crate::arguments::{Arguments, keyword, unexpected_at};
 use crate::error::{Result, excerpt, invalid};
+use crate::expression::Expression;
 use crate::limits::{MAX_LIST_ITEMS, MAX_RESULTS};
 use crate::query::QueryOptions;
 use crate::row::Cell;
@@ -190,10 +191,15 @@ impl Binder {
         let step = match *step {
             WrittenStep::Load(list) => return self.load(list),
             WrittenStep::Filter(text) => {
-                Step::Filter(Expression::parse(text, options, &mut |name| self.column(name))?)
+                Step::Filter(Expression::parse(text, &|it| options.parameter(it), &mut |name| {
+                    self.column(name)
+                })?)
             }
             WrittenStep::Apply { expression, name } => {
-                let value = Expression::parse(expression, options, &mut |name| self.column(name))?;
+                let value =
+                    Expression::parse(expression, &|it| options.parameter(it), &mut |name| {
+                        self.column(name)
+                    })?;
                 let column = match self.position(name) {
                     Some(column) => column,
                     None => self.add(name, Origin::Computed)?,

@@ -123,6 +123,7 @@ impl<'a> CommonOptions<'a> {
             timeout_ms: self.timeout_ms,
             sort: None,
             returns_payloads: false,
+            returns_sort_keys: false,
             successor: None,
             highlighter: Highlighter::default(),
             loads_all: false,

@@ -62,13 +62,19 @@ impl Request {
         // A name may be anywhere in a query or an expression. A false alarm only makes it wait.
         let is_named = |name: &[u8]| {
             let first_word = name.split(|byte| !is_word_byte(*byte)).find(|it| !it.is_empty());
-            let mut words = arguments.iter().flat_map(|it| it.split(|byte| !is_word_byte(*byte)));
+            let filter = older.filter.as_ref().map(|filter| &filter.text[..]);
+            let texts = arguments.iter().copied().chain(filter);
+            let mut words = texts.flat_map(|it| it.split(|byte| !is_word_byte(*byte)));
             first_word.is_none_or(|word| words.any(|it| it == word))
         };
         let searches_added_text = plan.query.searched_field_count > older.fields.len();
         if searches_added_text || added.iter().any(|field| is_named(&field.name)) {
             return None;
         }
+        let older = &match plan.definition.synonyms.is_empty() {
+            true => Arc::clone(older),
+            false => Arc::new(older.with_synonyms(plan.definition.synonyms.clone()).ok()?),
+        };
         let older_plan = match plan.output {
             Output::Documents { .. } => search::parse(older, arguments),
             Output::Rows { .. } => aggregate::parse(older, arguments, Vec::new()),
@@ -130,6 +136,8 @@ pub(crate) struct Plan {
     pub differs_in_0_2: bool,
     /// `WITHPAYLOADS`.
     pub returns_payloads: bool,
+    /// `WITHSORTKEYS`.
+    pub returns_sort_keys: bool,
     /// The altered definition, if the request runs on the index that it replaces.
     pub successor: Option<Arc<Definition>>,
     pub output: Output,

@@ -13,8 +13,7 @@ use crate::schema::{Definition, FieldType, KeyType};
 
 const DEFAULT_COUNT: usize = 10;
 
-const UNSUPPORTED_OPTIONS: &[&str] =
-    &["EXPANDER", "EXPLAINSCORE", "FORMAT", "PAYLOAD", "WITHSORTKEYS"];
+const UNSUPPORTED_OPTIONS: &[&str] = &["EXPANDER", "EXPLAINSCORE", "FORMAT", "PAYLOAD"];
 
 pub(crate) fn parse(definition: &Arc<Definition>, arguments: &[&[u8]]) -> Result<Plan> {
     let argument_count = arguments.len();
@@ -23,6 +22,7 @@ pub(crate) fn parse(definition: &Arc<Definition>, arguments: &[&[u8]]) -> Result
     let (mut offset, mut count) = (0, DEFAULT_COUNT);
     let (mut with_content, mut with_scores, mut with_payloads) = (true, false, false);
     let (mut returned, mut sort) = (None, None);
+    let mut with_sort_keys = false;
     let mut highlighter = Highlighter::default();
     while let Some(argument) = arguments.next() {
         match keyword(argument).as_str() {
@@ -30,6 +30,7 @@ pub(crate) fn parse(definition: &Arc<Definition>, arguments: &[&[u8]]) -> Result
             "NOCONTENT" => with_content = false,
             "WITHPAYLOADS" => with_payloads = true,
             "WITHSCORES" => with_scores = true,
+            "WITHSORTKEYS" => with_sort_keys = true,
             // The total is always exact.
             "WITHCOUNT" => (),
             "RETURN" => returned = Some(aliased(arguments.list("RETURN", MAX_LIST_ITEMS)?)?),
@@ -59,6 +60,7 @@ pub(crate) fn parse(definition: &Arc<Definition>, arguments: &[&[u8]]) -> Result
     with_content &= returned.as_ref().is_none_or(|list| !list.is_empty());
     let mut plan = common.plan(Output::Documents { offset, count, with_content })?;
     (plan.returns_scores, plan.returns_payloads) = (with_scores, with_payloads);
+    plan.returns_sort_keys = with_sort_keys;
     if highlighter.is_active() {
         if definition.key_type() == KeyType::Json && (plan.wraps_json || returned.is_none()) {
             return Err(invalid!(

@@ -1,8 +1,9 @@
 //! The replies of `FT.SEARCH` and `FT.AGGREGATE`, in RESP2 and RESP3.
 
 use ferric_resp::{Encoder, Protocol};
+use ferric_values::numbers::format_general;
 
-use crate::rank::Hit;
+use crate::rank::{Hit, SortKey};
 use crate::request::{Output, Request};
 use crate::row::{Cell, Row};
 
@@ -48,7 +49,8 @@ impl Reply {
         let parts = usize::from(with_key)
             + usize::from(with_score)
             + usize::from(with_content)
-            + usize::from(plan.returns_payloads);
+            + usize::from(plan.returns_payloads)
+            + usize::from(plan.returns_sort_keys);
         let is_resp3 = out.protocol() == Protocol::Resp3;
         let label = |out: &mut Encoder, label: &str| {
             if is_resp3 {
@@ -71,6 +73,10 @@ impl Reply {
                 if plan.returns_payloads {
                     label(out, "payload");
                     out.null();
+                }
+                if plan.returns_sort_keys {
+                    label(out, "sortkey");
+                    write_sort_key(hit.sort_key.as_ref(), out);
                 }
             }
             if with_content {
@@ -99,6 +105,17 @@ impl Reply {
         out.simple("STRING");
         out.simple("results");
         out.array(self.rows.len());
+    }
+}
+
+/// The first character tells a number from a text.
+fn write_sort_key(key: Option<&SortKey>, out: &mut Encoder) {
+    match key {
+        None | Some(SortKey::Null) => out.null(),
+        Some(SortKey::Number(number)) => {
+            out.bulk(format!("#{}", format_general::<17>(*number)).as_bytes());
+        }
+        Some(SortKey::Text(text)) => out.bulk(&[b"$", &**text].concat()),
     }
 }
 

@@ -214,8 +214,10 @@ impl Run {
 
     /// Whether the next document has the indexed fields with which it matched.
     pub fn is_as_indexed(&self, source: Source<'_>) -> bool {
-        let fingerprint = self.request.plan.definition.extract(source).fingerprint;
-        self.queue.front().is_some_and(|queued| queued.fingerprint == fingerprint)
+        self.queue.front().is_some_and(|queued| {
+            let document = self.request.plan.definition.document(&queued.hit.key, source);
+            document.is_some_and(|document| document.fingerprint == queued.fingerprint)
+        })
     }
 
     /// Takes the next document, whose indexed fields must be those with which it matched.
@@ -243,8 +245,10 @@ impl Run {
         self.metered(context, |run, plan, meter| {
             let queued = run.queue.pop_front().ok_or_else(no_document_needed)?;
             let mut alone = Index::new(plan.definition.clone());
-            if let Some(source) = source {
-                alone.put(&queued.hit.key, plan.definition.extract(source), Stamp::default());
+            if let Some(document) =
+                source.and_then(|it| plan.definition.document(&queued.hit.key, it))
+            {
+                alone.put(&queued.hit.key, document, Stamp::default());
             }
             let id = execute::matching(&alone, plan, &alone.table.indexed, context, meter)?.min();
             if let Some((id, source)) = id.zip(source) {

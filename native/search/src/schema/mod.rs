@@ -1,6 +1,7 @@
 //! The definition of an index: which keys it covers, and its fields.
 
 mod field;
+mod filter;
 mod growth;
 mod vector;
 
@@ -10,19 +11,14 @@ use crate::arguments::{Arguments, keyword, non_negative, unexpected};
 use crate::error::{DUPLICATE_FIELD, Error, Result, excerpt, invalid};
 use crate::language::Language;
 use crate::limits::{MAX_DEFINITION_BYTES, MAX_FIELDS};
+use crate::synonyms::Synonyms;
 use crate::words::StopWords;
 pub(crate) use field::{Field, FieldType, parse_path};
+pub(crate) use filter::{Filter, Property};
 pub(crate) use vector::{ElementType, GraphOptions, Metric, VectorOptions};
 
-const UNSUPPORTED_OPTIONS: &[&str] = &[
-    "ASYNC",
-    "FILTER",
-    "INDEXALL",
-    "PAYLOAD_FIELD",
-    "SCORE_FIELD",
-    "SKIPINITIALSCAN",
-    "TEMPORARY",
-];
+const UNSUPPORTED_OPTIONS: &[&str] =
+    &["ASYNC", "INDEXALL", "PAYLOAD_FIELD", "SCORE_FIELD", "TEMPORARY"];
 
 /// Options that trade features for memory in Redis, in the order of its `FT.INFO`.
 const STORAGE_OPTIONS: [&str; 5] = ["NOFREQS", "NOFIELDS", "NOOFFSETS", "NOHL", "MAXTEXTFIELDS"];
@@ -51,6 +47,9 @@ pub struct Definition {
     arguments: Vec<Vec<u8>>,
     key_type: KeyType,
     prefixes: Vec<Vec<u8>>,
+    pub(crate) filter: Option<Filter>,
+    skips_initial_scan: bool,
+    pub(crate) synonyms: Synonyms,
     /// `SCORE`: the factor of every document's score.
     pub(crate) score: f64,
     pub(crate) language: Language,
@@ -79,6 +78,9 @@ impl Definition {
             arguments: arguments.iter().map(|argument| argument.to_vec()).collect(),
             key_type: KeyType::Hash,
             prefixes: Vec::new(),
+            filter: None,
+            skips_initial_scan: false,
+            synonyms: Synonyms::default(),
             score: 1.0,
             language: Language::ENGLISH,
             language_field: None,
@@ -90,9 +92,15 @@ impl Definition {
         };
         let mut arguments = Arguments::new(arguments);
         let mut language_field = None;
+        let mut filter = None;
         while !arguments.accept("SCHEMA") {
             if arguments.accept("LANGUAGE_FIELD") {
                 language_field = Some(arguments.value("LANGUAGE_FIELD")?);
+            } else if arguments.accept("FILTER") {
+                filter = Some(arguments.value("FILTER")?);
+            } else if arguments.accept("SKIPINITIALSCAN") {
+                definition.skips_initial_scan = true;
+                definition.arguments.remove(definition.arguments.len() - arguments.remaining() - 1);
             } else {
                 definition.parse_option(&mut arguments)?;
             }
@@ -107,6 +115,7 @@ impl Definition {
             definition.prefixes.push(Vec::new());
         }
         definition.parse_fields(&mut arguments)?;
+        definition.filter = filter.map(|text| Filter::parse(text, &definition)).transpose()?;
         Ok(definition)
     }
 
@@ -184,7 +193,27 @@ impl Definition {
             && next == self.arguments.get(older.arguments.len())
     }
 
-    /// The arguments that it was parsed from.
+    /// The same definition, for requests that use these synonyms. They run on any index of it.
+    ///
+    /// # Errors
+    /// As [`Definition::parse`].
+    pub fn with_synonyms(&self, synonyms: Synonyms) -> std::result::Result<Definition, Error> {
+        let arguments: Vec<&[u8]> = self.arguments.iter().map(Vec::as_slice).collect();
+        Ok(Definition { synonyms, ..Definition::parse(&arguments)? })
+    }
+
+    /// Whether it has a `FILTER`.
+    pub fn has_filter(&self) -> bool {
+        self.filter.is_some()
+    }
+
+    /// Whether `SKIPINITIALSCAN` was given.
+    pub fn skips_initial_scan(&self) -> bool {
+        self.skips_initial_scan
+    }
+
+    /// The arguments that it was parsed from, without `SKIPINITIALSCAN`. That concerns only the
+    /// store in which the index is created: a copy elsewhere must not lose documents through it.
     pub fn arguments(&self) -> &[Vec<u8>] {
         &self.arguments
     }
@@ -204,9 +233,11 @@ impl Definition {
         self.prefixes.iter().any(|prefix| key.starts_with(prefix))
     }
 
-    /// The hash fields that [`Definition::extract`] reads. A name may be repeated.
+    /// The hash fields that [`Definition::document`] reads. A name may be repeated.
     pub fn hash_fields(&self) -> impl Iterator<Item = &[u8]> {
-        self.fields.iter().chain(&self.language_field).map(|field| &field.identifier[..])
+        let fields = self.fields.iter().chain(&self.language_field);
+        let of_filter = self.filter.iter().flat_map(|filter| filter.hash_fields(self));
+        fields.map(|field| &field.identifier[..]).chain(of_filter)
     }
 
     /// Whether one of [`STORAGE_OPTIONS`] was given.

@@ -215,7 +215,7 @@ fn invalid_or_unsupported_request_names_its_cause() {
         (r#"@g:{""} DIALECT 2"#, "INDEXEMPTY"),
         ("ismissing(@g) DIALECT 2", "INDEXMISSING"),
         ("a=>{$phonetic:true}", "Attribute `phonetic` is not supported"),
-        ("* withsortkeys", "Option `WITHSORTKEYS` is not supported"),
+        ("* explainscore", "Option `EXPLAINSCORE` is not supported"),
         ("* DIALECT 5", "DIALECT requires a non negative integer >=1 and <= 4"),
         ("* SCORER HAMMING", "Scorer `HAMMING` is not supported"),
         ("* WHAT", "Unknown argument `WHAT` at position 1 for <main>"),

@@ -78,6 +78,8 @@ pub const EXCEPTIONS: &[Exception] = &[
             "FT.ALIASUPDATE alias own",
             "FT.ALIASDEL alias",
             "FT._ALIASDELIFX missing",
+            "FT.SYNUPDATE own group a b",
+            "FT.SYNDUMP own",
         ],
         max_growth: DEFINITIONS,
         reason: ONE_RECORD,

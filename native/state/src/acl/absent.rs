@@ -8,7 +8,7 @@ const NAMES: &str = "\
     arinsert arlastitems arlen armget armset arnext arop arring arscan arseek arset bf.load \
     client|import-source clusterscan cluster|cancelslotmigrations cluster|flushslot \
     cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|syncslots ft._debug \
-    ft._dropifx ft.add ft.debug ft.drop ft.synadd ft.syndump ft.synupdate host: post sflush \
+    ft._dropifx ft.add ft.debug ft.drop ft.synadd host: post sflush \
     stralgo tfcall tfcallasync tfunction trimslots vadd vcard vdim vemb vgetattr vinfo vismember \
     vlinks vrandmember vrange vrem vsetattr vsim";
 

@@ -1,4 +1,4 @@
-//! The search indexes, aliases and dictionaries of a snapshot.
+//! The search indexes, aliases, dictionaries and synonyms of a snapshot.
 //!
 //! They are created after its keys. An index that does not fit in memory then fails alone, whereas
 //! a full index would make the server refuse the remaining documents.
@@ -34,7 +34,7 @@ impl Definitions {
 
     /// Creates them in order on one connection, and waits for the builds.
     pub(super) fn apply(mut self, target: &mut Target, report: &mut Report) -> Result<(), Failure> {
-        // An alias needs its index.
+        // Aliases and synonyms need their index.
         self.0.sort_by_key(|definition| !definition.is_index());
         let mut indexes = Vec::new();
         for definition in &self.0 {
@@ -44,15 +44,18 @@ impl Definitions {
                 continue;
             }
             let name = &definition.name;
-            definition.lost.iter().for_each(|what| report.leave_out(what, name));
             indexes.extend(definition.is_index().then_some(definition));
-            target.predict("FT.CREATE", name, &definition.create_command(), report);
-            let replaces = target.replace;
+            let commands = definition.create_commands();
+            commands.iter().for_each(|command| target.predict("FT.CREATE", name, command, report));
+            // Synonyms have been dropped with their index, and an alias is moved by its command.
+            let replaces = target.replace && definition.owner().is_none();
             let Some(pipe) = target.pipe(Route::Alone)? else { continue };
             if replaces {
                 pipe.send("FT.DROPINDEX", name, &[&encode(&definition.drop_command())])?;
             }
-            pipe.send("FT.CREATE", name, &[&encode(&definition.create_command())])?;
+            for command in &commands {
+                pipe.send("FT.CREATE", name, &[&encode(command)])?;
+            }
         }
         report.search_indexes += indexes.len() as u64;
         for index in indexes {

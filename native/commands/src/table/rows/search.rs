@@ -38,7 +38,7 @@ const DROP: Command = Command {
     ..READ
 };
 
-/// Changes an alias or a dictionary.
+/// Changes an alias, a dictionary or synonyms.
 const NAME: Command = Command { complexity: "O(N) with N bytes of definitions", ..CREATE };
 
 const EXPLAIN: Command = Command { complexity: "O(N) with N bytes in the query", ..READ };
@@ -122,6 +122,21 @@ pub static COMMANDS: &[Command] = &[
         arity: 2,
         complexity: "O(N) with N words",
         summary: "Lists the words of a dictionary.",
+        ..READ
+    },
+    Command {
+        name: "ft.synupdate",
+        arity: -4,
+        since: "1.2.0",
+        summary: "Adds words to a group of synonyms of an index.",
+        ..NAME
+    },
+    Command {
+        name: "ft.syndump",
+        arity: 2,
+        since: "1.2.0",
+        complexity: "O(N) with N bytes of definitions",
+        summary: "Lists the synonyms of an index with their groups.",
         ..READ
     },
     Command {

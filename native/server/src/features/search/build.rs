@@ -3,7 +3,8 @@
 //! If the index has been saved, the log says which keys have changed since. Without that part of
 //! the log, or without a saved copy, the database is scanned. A scan reads every document again
 //! and then removes those that it has not met, so it repairs any index. It spares only the work of
-//! linking unchanged vectors.
+//! linking unchanged vectors. An index with `SKIPINITIALSCAN` reads the log from its
+//! [creation].
 //!
 //! A build that runs out of [room](super::room) frees its memory, counts its documents to tell how
 //! much it needs, and starts again when that is available.
@@ -17,6 +18,7 @@ use ferric_engine::{Engine, Lsn};
 use ferric_runtime::random::random_u64;
 use ferric_runtime::time;
 
+use super::creation;
 use super::documents;
 use super::documents::kind_of;
 use super::index::{BATCH_KEYS, Contents, LiveIndex};
@@ -52,6 +54,11 @@ enum Step {
     /// Looks for the positions of the saved copy in the log.
     Verify {
         head: Head,
+        end: Lsn,
+    },
+    /// Looks for the mark of the index's creation in the log.
+    Seek {
+        position: Position,
         end: Lsn,
     },
     /// Reads the log up to `end`. Later changes are in the backlog.
@@ -147,7 +154,9 @@ impl Build {
             Step::Done => return Ok(false),
             Step::Load => load(search, engine, live, &mut self.loaded)?,
             // A cluster node learns only from its leader that the end of its log is committed.
-            Step::Verify { end, .. } if engine.durable() < *end => return Ok(false),
+            Step::Verify { end, .. } | Step::Seek { end, .. } if engine.durable() < *end => {
+                return Ok(false);
+            }
             Step::Verify { head, end } => match head.verify(engine) {
                 Ok(position) => Step::Replay { position, end: *end },
                 Err(why) => {
@@ -155,6 +164,7 @@ impl Build {
                     Step::BeginScan
                 }
             },
+            Step::Seek { position, end } => seek(engine, live, position, *end),
             Step::BeginScan => {
                 let Some(mut contents) = live.try_write() else { return Ok(false) };
                 (contents.scan_version, contents.consistent_at) = (random_u64(), None);
@@ -327,7 +337,14 @@ fn load(
     live.was_built.store(!matches!(copy, Ok(None)), Relaxed);
     let copy = match copy {
         Ok(Some(copy)) => copy,
-        Ok(None) => return Ok(Step::BeginScan),
+        Ok(None) => {
+            let Some(position) = creation::position(engine, live.id)? else {
+                return Ok(Step::BeginScan);
+            };
+            live.contents.write().depends_on = end;
+            live.backlog.lock().report(0, Some(Building::Scanning(0.0)));
+            return Ok(Step::Seek { position, end });
+        }
         Err(error) => {
             let name = live.display_name();
             log::warn!("search index {name} is rebuilt, because its file is unusable: {error}");
@@ -343,6 +360,18 @@ fn load(
     copy.backlog.iter().for_each(|key| backlog.add(key));
     backlog.report(0, Some(Building::Scanning(0.0)));
     Ok(Step::Verify { head: copy.head, end })
+}
+
+fn seek(engine: &Engine, live: &LiveIndex, position: &Position, end: Lsn) -> Step {
+    let step = engine.read_changes(position.clone(), None, true).and_then(|mut reader| {
+        let is_found = creation::seek(engine, &mut reader, live.id, REPLAY_BYTES)?;
+        let position = reader.position().clone();
+        Ok(if is_found { Step::Replay { position, end } } else { Step::Seek { position, end } })
+    });
+    step.unwrap_or_else(|error| {
+        log::info!("search index {} also gets the earlier keys: {error}", live.display_name());
+        Step::BeginScan
+    })
 }
 
 enum Replayed {

@@ -4,15 +4,15 @@
 //! up like data. The value begins with a random version, with which a command checks in one lookup
 //! that its node has the current indexes.
 //!
-//! Aliases and dictionaries are entries of the same list, with a first argument that `FT.CREATE`
-//! would refuse. Release 0.2.0 keeps such entries, so they need no new format.
+//! Aliases, dictionaries and synonyms are entries of the same list, with a first argument that
+//! `FT.CREATE` would refuse. Earlier releases keep such entries, so they need no new format.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ferric_commands::{Fault, Outcome};
-use ferric_engine::{Access, Key, Locked, ReadError};
-use ferric_rdb::search::{ALIAS, DICTIONARY, listed_name};
+use ferric_engine::{Access, Format, Key, Locked, ReadError};
+use ferric_rdb::search::{ALIAS, DICTIONARY, SYNONYMS, listed_name};
 use ferric_runtime::random::random_u64;
 use ferric_search::Definition;
 use ferric_values::string;
@@ -28,7 +28,7 @@ const MAX_BYTES: usize = 4 << 20;
 pub const CORRUPT: Fault =
     Fault::error("ERR the list of search indexes is corrupt; FT.DROPINDEX with any name clears it");
 
-/// One `FT.CREATE`, or else an alias or a dictionary.
+/// One `FT.CREATE`, or else an alias, a dictionary or the synonyms of an index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredIndex {
     /// Random, so that it tells the index from earlier ones of the same name.
@@ -54,8 +54,26 @@ impl StoredIndex {
         StoredIndex::new(db, &listed_name(DICTIONARY, name), &arguments)
     }
 
+    pub(super) fn synonyms(db: u16, index: &[u8], pairs: Vec<Vec<u8>>) -> StoredIndex {
+        let arguments: Vec<_> = [SYNONYMS.into(), index.into()].into_iter().chain(pairs).collect();
+        StoredIndex::new(db, &listed_name(SYNONYMS, index), &arguments)
+    }
+
     pub fn is_index(&self) -> bool {
-        self.named(ALIAS).or(self.named(DICTIONARY)).is_none()
+        [ALIAS, DICTIONARY, SYNONYMS].iter().all(|kind| self.named(kind).is_none())
+    }
+
+    /// Its groups and words, if it has the synonyms of the index with this name.
+    pub(super) fn synonyms_of(&self, db: u16, index: &[u8]) -> Option<&[Vec<u8>]> {
+        let found = self.named(SYNONYMS).filter(|(own, _)| self.db == db && *own == index);
+        found.map(|(_, pairs)| pairs)
+    }
+
+    /// Whether it is the index with this name, or is dropped with that.
+    pub(super) fn belongs_to(&self, db: u16, index: &[u8]) -> bool {
+        self.is(db, index)
+            || self.db == db && self.target() == Some(index)
+            || self.synonyms_of(db, index).is_some()
     }
 
     /// Whether it is the index with this name.
@@ -118,6 +136,35 @@ pub fn resolve<'s>(stored: &'s [StoredIndex], db: u16, name: &[u8]) -> Option<&'
     named(name).or_else(|| named(stored.iter().find(|it| it.is_alias(db, name))?.target()?))
 }
 
+/// The groups and words of the synonyms of the index with this name.
+pub(super) fn synonyms<'s>(stored: &'s [StoredIndex], db: u16, index: &[u8]) -> &'s [Vec<u8>] {
+    stored.iter().find_map(|it| it.synonyms_of(db, index)).unwrap_or_default()
+}
+
+/// Refuses a feature that a node of release 0.5.0, which may become the leader, could not use.
+pub(super) fn require_finalized(format: Format, feature: &str) -> Outcome {
+    if format >= Format::V7 {
+        return Ok(());
+    }
+    let remedy = "bin/ferricstore cluster finalize";
+    Err(format!("ERR {feature} is not available until the cluster is finalized: {remedy}").into())
+}
+
+/// Applies [`require_finalized`] to the stored definitions of another store.
+pub fn check_copy(format: Format, value: &[u8]) -> Outcome {
+    if format >= Format::V7 {
+        return Ok(());
+    }
+    for entry in decode(value)?.1 {
+        if entry.named(SYNONYMS).is_some() {
+            require_finalized(format, "FT.SYNUPDATE")?;
+        } else if entry.parse().is_ok_and(|definition| definition.has_filter()) {
+            require_finalized(format, "FILTER in FT.CREATE")?;
+        }
+    }
+    Ok(())
+}
+
 /// Appends bytes after their length.
 pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(&(bytes.len() as u32).to_le_bytes());
@@ -146,13 +193,22 @@ pub fn version(access: &mut Access<'_>) -> Result<u64, Fault> {
     version.map_err(fault_of)?.ok_or(CORRUPT)
 }
 
+/// Whether the open transaction has changed the definitions.
+pub(super) fn are_uncommitted(access: &Access<'_>) -> bool {
+    let reserved = access.reserved_key(KEY).space;
+    access.written_keys(reserved).is_some_and(|mut keys| keys.any(|key| key == KEY))
+}
+
 /// The version and the definitions, in the order of their creation.
 pub fn load(locked: &mut Locked<'_, '_>, key: &Key<'_>) -> Result<(u64, Vec<StoredIndex>), Fault> {
     let Some(entry) = locked.get(key).map_err(fault_of)? else {
         return Ok((NO_VERSION, Vec::new()));
     };
-    let (image, mut indexes) = (entry.image(), Vec::new());
-    let mut bytes = &*image;
+    decode(&entry.image())
+}
+
+fn decode(mut bytes: &[u8]) -> Result<(u64, Vec<StoredIndex>), Fault> {
+    let mut indexes = Vec::new();
     let version = take_u64(&mut bytes).ok_or(CORRUPT)?;
     while !bytes.is_empty() {
         indexes.push(StoredIndex::decode(&mut bytes).ok_or(CORRUPT)?);
@@ -171,6 +227,11 @@ pub fn store(locked: &mut Locked<'_, '_>, key: &Key<'_>, indexes: &[StoredIndex]
     if indexes.is_empty() {
         return Ok(locked.delete(key)?);
     }
+    Ok(locked.put(key, string::meta(0), &encode(indexes)?)?)
+}
+
+/// The value for these definitions, with a new version.
+pub(super) fn encode(indexes: &[StoredIndex]) -> Result<Vec<u8>, Fault> {
     let mut bytes = random_u64().max(NO_VERSION + 1).to_le_bytes().to_vec();
     indexes.iter().for_each(|index| index.encode(&mut bytes));
     if indexes.len() > MAX_INDEXES || bytes.len() > MAX_BYTES {
@@ -180,5 +241,5 @@ pub fn store(locked: &mut Locked<'_, '_>, key: &Key<'_>, indexes: &[StoredIndex]
         );
         return Err(format!("ERR a store can have {limits}; drop one first").into());
     }
-    Ok(locked.put(key, string::meta(0), &bytes)?)
+    Ok(bytes)
 }

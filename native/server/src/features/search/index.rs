@@ -350,9 +350,6 @@ impl LiveIndex {
         contents.modify(|index| {
             supply(&mut |key, value| match value {
                 None => _ = index.remove(key),
-                Some(_) if is_full(index) && index.stamp(key).is_none() => {
-                    is_incomplete = true;
-                }
                 Some(value) => {
                     let after = |last_ms: u64| last_ms.saturating_add(1);
                     let ends_ms = value.expiry_ms.into_iter().chain(value.field_expiry_ms);
@@ -361,7 +358,13 @@ impl LiveIndex {
                         expires_at_ms: value.expiry_ms.map(after),
                         refresh_at_ms: ends_ms.min().map(after),
                     };
-                    index.put(key, value.with_source(|it| self.definition.extract(it)), stamp);
+                    match value.with_source(|source| self.definition.document(key, source)) {
+                        None => index.exclude(key, stamp),
+                        Some(_) if is_full(index) && index.stamp(key).is_none() => {
+                            is_incomplete = true;
+                        }
+                        Some(document) => index.put(key, document, stamp),
+                    }
                 }
             });
         });

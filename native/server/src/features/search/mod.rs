@@ -8,6 +8,7 @@ mod attachment;
 mod backlog;
 mod build;
 pub(crate) mod commands;
+mod creation;
 pub mod cursors;
 pub mod definitions;
 pub mod documents;
@@ -39,7 +40,7 @@ use ferric_commands::{Fault, Outcome, Rerun};
 use ferric_engine::{Access, Engine};
 use ferric_runtime::sync::{Condvar, Mutex};
 use ferric_runtime::thread::{Builder, JoinHandle};
-use ferric_search::{Context, Error};
+use ferric_search::{Context, Definition, Error, Synonyms};
 
 pub(crate) use attachment::METRICS;
 pub use backlog::{Building, Shortage};
@@ -273,7 +274,7 @@ impl Search {
         let registry = self.registry.load();
         if version != registry.version || registry.has_retired() {
             // The reserved key space follows the databases.
-            let next = registry.successor(version, definitions, key.space, &self.memory);
+            let next = registry.successor(version, &definitions, key.space, &self.memory);
             let flags = self.first_bytes.0.iter().zip(next.first_bytes());
             flags.for_each(|(flag, is_covered)| flag.store(is_covered, SeqCst));
             self.set_active(next.live().next().is_some());
@@ -298,11 +299,7 @@ impl Search {
         db: u16,
         name: &[u8],
     ) -> Result<Option<Arc<LiveIndex>>, Fault> {
-        let reserved = access.reserved_key(definitions::KEY).space;
-        let is_uncommitted = access
-            .written_keys(reserved)
-            .is_some_and(|mut keys| keys.any(|key| key == definitions::KEY));
-        if is_uncommitted {
+        if definitions::are_uncommitted(access) {
             let stored = definitions::read(access)?;
             let Some(stored) = definitions::resolve(&stored, db, name) else { return Ok(None) };
             let registry = self.registry.load();
@@ -321,6 +318,24 @@ impl Search {
         }
         let unusable = |why| format!("ERR this release cannot use the index ({why}); drop it");
         Ok(registry.resolve(db, name).cloned().transpose().map_err(unusable)?)
+    }
+
+    /// The definition with which the queries of an index are read: its own with its synonyms.
+    pub(super) fn query_definition(
+        &self,
+        access: &mut Access<'_>,
+        live: &LiveIndex,
+    ) -> Result<Arc<Definition>, Fault> {
+        let registry = self.registry.load();
+        if !definitions::are_uncommitted(access)
+            && definitions::version(access)? == registry.version
+            && let Some(definition) = registry.query_definition(live)
+        {
+            return Ok(definition);
+        }
+        let stored = definitions::read(access)?;
+        let synonyms = Synonyms::of_pairs(definitions::synonyms(&stored, live.db, &live.name));
+        Ok(Arc::new(live.definition.with_synonyms(synonyms).map_err(|error| error.to_string())?))
     }
 
     /// The index that `live` replaces, while that is still kept current.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_runtime::random::HashMap;
+use ferric_search::{Definition, Synonyms};
 
 use super::definitions::StoredIndex;
 use super::index::LiveIndex;
@@ -29,9 +30,20 @@ struct Database {
     /// The indexes that `FT.ALTER` has replaced. They stay current, and answer what they can, until
     /// their successors are built.
     predecessors: HashMap<Vec<u8>, Arc<LiveIndex>>,
+    /// By the name of the index.
+    synonyms: HashMap<Vec<u8>, WithSynonyms>,
     by_prefix: HashMap<Vec<u8>, Vec<Arc<LiveIndex>>>,
     /// The lengths of the prefixes, ascending.
     lengths: Vec<usize>,
+}
+
+/// The definition of an index with its synonyms.
+#[derive(Clone)]
+struct WithSynonyms {
+    index_id: u64,
+    /// That of their entry in the stored definitions, which every change replaces.
+    entry_id: u64,
+    definition: Arc<Definition>,
 }
 
 impl Database {
@@ -61,12 +73,12 @@ impl Registry {
     pub(super) fn successor(
         &self,
         version: u64,
-        definitions: Vec<StoredIndex>,
+        definitions: &[StoredIndex],
         databases: u16,
         memory: &Arc<Memory>,
     ) -> Registry {
         let mut next = Registry { version, generation: self.generation + 1, ..Registry::default() };
-        for stored in definitions.into_iter().filter(|stored| stored.db < databases) {
+        for stored in definitions.iter().filter(|stored| stored.db < databases) {
             let database = next.databases.entry(stored.db).or_default();
             if !stored.is_index() {
                 let alias = stored.alias_and_target();
@@ -75,7 +87,7 @@ impl Registry {
             }
             let entry = match self.get(stored.db, &stored.name) {
                 Some(Ok(live)) if live.id == stored.id => Ok(Arc::clone(live)),
-                _ => stored.parse().map(|it| Arc::new(LiveIndex::new(&stored, it, memory))),
+                _ => stored.parse().map(|it| Arc::new(LiveIndex::new(stored, it, memory))),
             };
             if let Ok(live) = &entry
                 && let Some(predecessor) = self.stand_in(live).filter(|_| is_awaited(live))
@@ -83,9 +95,42 @@ impl Registry {
                 database.cover(predecessor);
                 database.predecessors.insert(stored.name.clone(), Arc::clone(predecessor));
             }
-            database.add(stored.name, entry);
+            if let Ok(live) = &entry
+                && let Some(synonyms) = self.with_synonyms(live, definitions)
+            {
+                database.synonyms.insert(stored.name.clone(), synonyms);
+            }
+            database.add(stored.name.clone(), entry);
         }
         next
+    }
+
+    /// The entry of a successor for the synonyms of an index, if it has any.
+    fn with_synonyms(&self, live: &LiveIndex, stored: &[StoredIndex]) -> Option<WithSynonyms> {
+        let (entry_id, pairs) =
+            stored.iter().find_map(|it| Some((it.id, it.synonyms_of(live.db, &live.name)?)))?;
+        if let Some(known) = self.synonyms(live).filter(|known| known.entry_id == entry_id) {
+            return Some(known.clone());
+        }
+        // The results of earlier queries are outdated, as after a write.
+        live.writes.fetch_add(1, Relaxed);
+        let definition = live.definition.with_synonyms(Synonyms::of_pairs(pairs));
+        let definition = Arc::new(definition.expect("these arguments have been parsed before"));
+        Some(WithSynonyms { index_id: live.id, entry_id, definition })
+    }
+
+    fn synonyms(&self, live: &LiveIndex) -> Option<&WithSynonyms> {
+        let known = self.databases.get(&live.db)?.synonyms.get(&live.name);
+        known.filter(|known| known.index_id == live.id)
+    }
+
+    /// The definition of an index with its synonyms. `None` for an index that has been replaced by
+    /// one with synonyms.
+    pub(super) fn query_definition(&self, live: &LiveIndex) -> Option<Arc<Definition>> {
+        match self.databases.get(&live.db)?.synonyms.get(&live.name) {
+            Some(known) => (known.index_id == live.id).then(|| Arc::clone(&known.definition)),
+            None => Some(Arc::clone(&live.definition)),
+        }
     }
 
     /// A built index that can stand in for one whose definition extends its own.

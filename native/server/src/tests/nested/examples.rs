@@ -303,6 +303,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "FT._ALIASDELIFX missing",
     "FT.DICTADD words one two",
     "FT.DICTDEL words one",
+    "FT.SYNUPDATE index group one two",
     "FT.DEL index hash",
     "FT.SUGADD suggestions help 2 INCR",
     "FT.SUGDEL suggestions help",

@@ -408,7 +408,10 @@ fn adopt_search_indexes(server: &Server, access: &mut Access<'_>, stored: &[u8])
     let key = access.reserved_key(definitions::KEY);
     match stored {
         [] => access.acquire(&key)?.delete(&key)?,
-        _ => access.acquire(&key)?.put(&key, string::meta(0), stored)?,
+        _ => {
+            definitions::check_copy(access.format(), stored)?;
+            access.acquire(&key)?.put(&key, string::meta(0), stored)?;
+        }
     }
     Search::of(server).note_definitions_changed();
     Search::of(server).start_indexer_if_needed();

@@ -105,7 +105,9 @@ pub(super) fn load(file: &[u8]) -> Fixture {
             Item::SearchIndexes(indexes) => {
                 for index in indexes {
                     copy.run(&format!("SELECT {}", index.db));
-                    copy.feed(&encode(&index.create_command()));
+                    for command in index.create_commands() {
+                        copy.feed(&encode(&command));
+                    }
                 }
                 continue;
             }
@@ -364,7 +366,10 @@ fn a_file_gets_its_name_only_when_it_is_complete() {
 fn definitions_of_search_indexes_are_exported() {
     let mut fixture = Fixture::new();
     fixture.run("SELECT 2");
-    fixture.run("FT.CREATE index PREFIX 1 7 SCHEMA tag TAG");
+    fixture.run("FT.CREATE index PREFIX 1 7 FILTER @tag!=@other SKIPINITIALSCAN SCHEMA tag TAG");
+    fixture.run("FT.SYNUPDATE index g SKIPINITIALSCAN skipinitialscan kid");
+    fixture.run("FT.SYNUPDATE index h kid");
+    fixture.run("HSET 7:b tag x other x");
     fixture.run("FT.ALIASADD alias index");
     fixture.run("FT.DICTADD words one two");
     fixture.run("HSET 7:a tag x");
@@ -374,6 +379,7 @@ fn definitions_of_search_indexes_are_exported() {
     copy.say("SELECT 2");
     assert_eq!(copy.say("FT.SEARCH alias @tag:{x}"), "1 7:a tag x");
     assert_eq!(copy.say("FT.DICTDUMP words"), "one two");
+    assert_eq!(copy.say("FT.SYNDUMP index"), "kid g h skipinitialscan g");
 }
 
 #[test]

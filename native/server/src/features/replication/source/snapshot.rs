@@ -13,7 +13,7 @@ use ferric_commands::table::named_by;
 use ferric_engine::Access;
 use ferric_rdb::chunked::{ChunkedWriter, Output, Text};
 use ferric_rdb::file::{Foreign, ForeignKind, Item, Key, Reader};
-use ferric_rdb::search::{ALIAS, SearchIndex};
+use ferric_rdb::search::SearchIndex;
 use ferric_rdb::{Shape, decode, payload};
 use ferric_runtime::random::HashKeys;
 use ferric_search::Definition;
@@ -392,17 +392,14 @@ impl<'l, 'h> Loader<'l, 'h> {
     fn search_indexes(&mut self, indexes: Vec<SearchIndex>) -> Result<(), End> {
         for index in indexes {
             let name = shown(&index.name);
-            for lost in &index.lost {
-                self.skip(lost, format!("cannot store {lost}, for the index '{name}'"))?;
-            }
-            let command = index.create_command();
-            // An alias is left out with its index.
+            // Aliases and synonyms are left out with their index.
             let is_known = |name: &[u8]| self.indexes.iter().flatten().any(|it| it.name == name);
-            let parsed = match &index.arguments[..] {
-                [kind, _, target] if kind == ALIAS && !is_known(target) => continue,
-                _ if index.is_index() => Definition::parse(&command[2..]).map(drop),
-                _ => Ok(()),
-            };
+            if index.owner().is_some_and(|owner| !is_known(owner)) {
+                continue;
+            }
+            let arguments: Vec<&[u8]> = index.arguments.iter().map(Vec::as_slice).collect();
+            let parsed =
+                if index.is_index() { Definition::parse(&arguments).map(drop) } else { Ok(()) };
             match (parsed, &mut self.indexes) {
                 (Ok(_), Some(known)) if known.len() < MAX_INDEXES => known.push(index),
                 (parsed, _) => {
@@ -423,20 +420,17 @@ impl<'l, 'h> Loader<'l, 'h> {
             let own = self.applier.store().get()?.with_access(definitions::read);
             let own = own.map_err(|_| End::Broken("cannot read the search indexes".into()))?;
             for own in own {
-                let db = u64::from(own.db);
-                let is_same =
-                    |it: &SearchIndex| it.name == own.name && it.arguments == own.arguments;
-                if !indexes.iter().any(|it| it.db == db && is_same(it)) {
-                    self.select(db)?;
-                    let (name, arguments) = (own.name, own.arguments);
-                    let own = SearchIndex { db, name, arguments, lost: Vec::new() };
+                let own =
+                    SearchIndex { db: own.db.into(), name: own.name, arguments: own.arguments };
+                if !indexes.iter().any(|index| index.supersedes(&own)) {
+                    self.select(own.db)?;
                     self.run(&own.drop_command())?;
                 }
             }
         }
         indexes.iter().try_for_each(|index| {
             self.select(index.db)?;
-            self.run(&index.create_command())
+            index.create_commands().iter().try_for_each(|command| self.run(command))
         })
     }
 

@@ -783,6 +783,23 @@ fn search_indexes_follow_those_of_redis_stack() {
 }
 
 #[test]
+fn filters_and_synonyms_follow_those_of_redis_stack() {
+    // It has the index `i` with `FILTER @n>1`, and the groups `g1` (boy, kid) and `g2` (kid).
+    let snapshot = include_bytes!("../../../../../rdb/tests/redis-stack-synonyms.rdb");
+    let rig = Rig::new();
+    rig.follow("REPLICAOF", "");
+    let mut source = rig.full_sync(ID, snapshot);
+    let count = |word: &str| rig.run(&format!("FT.SEARCH i {word} LIMIT 0 0"));
+    source.commit("FT.SYNUPDATE i g2 child");
+    assert_eq!([count("boy"), count("child")], ["*1\r\n:1\r\n"; 2]);
+    // A second full sync takes back what the snapshot lacks.
+    let offset = source.offset;
+    drop(source);
+    rig.full_sync_at("", ID, offset, snapshot).commit("PING");
+    assert_eq!([count("boy"), count("child")], ["*1\r\n:1\r\n", "*1\r\n:0\r\n"]);
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_stream_of_all_types_is_applied_under_a_budget_that_holds_nothing() {
     const COMMANDS: &[&str] = &[

@@ -12,6 +12,7 @@ use ferric_search::{
     UNKNOWN_INDEX_CAPITALIZED,
 };
 use ferric_values::pattern::is_option;
+use ferric_values::string;
 
 use super::{
     DEFAULT_TIMEOUT, accept, change_definitions, deadline, fault_of, find, permit, permit_stored,
@@ -19,6 +20,7 @@ use super::{
 };
 use crate::features::search::Building;
 use crate::features::search::Search;
+use crate::features::search::creation;
 use crate::features::search::definitions;
 use crate::features::search::definitions::{CORRUPT, StoredIndex, resolve};
 use crate::features::search::documents::retry_until_loaded;
@@ -63,16 +65,31 @@ fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let key = ctx.access.reserved_key(definitions::KEY);
     // Programs create their indexes at every start, so this error comes before all others.
     let is_part = replies_with_part(ctx);
+    let parsed = Definition::parse(&args[2..]);
+    let differs = |index: &StoredIndex| {
+        parsed.as_ref().map_or(index.arguments != args[2..], |it| index.arguments != it.arguments())
+    };
     let check_name = |indexes: &[StoredIndex]| match indexes.iter().find(|it| it.is(db, name)) {
         // Another group may lack the index, and then gets a different one.
-        Some(index) if is_part && index.arguments != args[2..] => Err(EXISTS_DIFFERENTLY),
+        Some(index) if is_part && differs(index) => Err(EXISTS_DIFFERENTLY),
         Some(_) => Err(Fault::error(INDEX_EXISTS)),
         None => Ok(()),
     };
+    let skips_scan = parsed.as_ref().is_ok_and(Definition::skips_initial_scan);
+    // The log does not show which writes of a transaction have followed this command.
+    let mark = if skips_scan && !ctx.access.is_in_transaction() {
+        ctx.move_to_worker()?;
+        Some(creation::mark(ctx.caller.server.engine(), ctx.now_ms())?)
+    } else {
+        None
+    };
     let stored = definitions::read(ctx.access)?;
     check_name(&stored)?;
-    let definition = Definition::parse(&args[2..]).map_err(|error| error.to_string())?;
-    permit(ctx, args, &definition, true)?;
+    let definition = parsed.as_ref().map_err(|error| error.to_string())?;
+    permit(ctx, args, definition, true)?;
+    if definition.has_filter() {
+        definitions::require_finalized(ctx.access.format(), "FILTER in FT.CREATE")?;
+    }
     // The index would take the queries of an alias with its name.
     let hidden = resolve(&stored, db, name);
     hidden.iter().try_for_each(|index| permit_stored(ctx, args, index))?;
@@ -80,15 +97,21 @@ fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if search.limits_writes() && is_full && !ctx.caller.session.origin.is_source() {
         return Err(NO_ROOM);
     }
-    let mut locked = ctx.access.acquire(&key)?;
+    let index = StoredIndex::new(db, name, definition.arguments());
+    let mark_name = creation::key(index.id);
+    let mark_key = ctx.access.reserved_key(&mark_name);
+    let mut locked = ctx.access.acquire_all([&key, &mark_key])?;
     let (_, mut indexes) = definitions::load(&mut locked, &key)?;
     check_name(&indexes)?;
     // An alias that has appeared since then was not checked.
     if resolve(&indexes, db, name) != hidden {
         return Err(Fault::Rerun(Rerun::Contended));
     }
-    indexes.push(StoredIndex::new(db, name, definition.arguments()));
-    definitions::store(&mut locked, &key, &indexes)?;
+    indexes.push(index);
+    let value = definitions::encode(&indexes)?;
+    let mark = mark.iter().map(|(meta, value)| Op::Put { key: mark_key, meta: *meta, value });
+    let puts = mark.chain([Op::Put { key, meta: string::meta(0), value: &value }]);
+    locked.write(&puts.collect::<Vec<_>>())?;
     search.note_definitions_changed();
     drop(locked);
     search.start_indexer_if_needed();
@@ -171,14 +194,14 @@ fn atomically(
     crate::execution::order::commit(ctx).inspect_err(|_| _ = ctx.access.roll_back())
 }
 
-/// Removes an index with its aliases.
+/// Removes an index with its aliases and synonyms.
 fn remove_definition(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let removed = change_definitions(ctx, |ctx, stored| {
         let index =
             resolve(stored, ctx.db, args[1]).ok_or(Fault::error(UNKNOWN_INDEX_CAPITALIZED))?;
         permit_stored(ctx, args, index)?;
         let (db, name) = (ctx.db, index.name.clone());
-        stored.retain(|it| !(it.is(db, &name) || it.db == db && it.target() == Some(&name)));
+        stored.retain(|it| !it.belongs_to(db, &name));
         Ok(())
     });
     removed.or_else(|it| if it == CORRUPT { replace_definitions(ctx, &[]) } else { Err(it) })

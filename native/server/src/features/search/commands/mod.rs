@@ -5,6 +5,7 @@ mod cursors;
 mod documents;
 pub(crate) mod indexes;
 mod query;
+mod synonyms;
 mod vocabulary;
 
 use std::sync::Arc;
@@ -31,6 +32,7 @@ pub(crate) const ALL: &[Handlers] = &[
     documents::HANDLERS,
     indexes::HANDLERS,
     query::HANDLERS,
+    synonyms::HANDLERS,
     vocabulary::HANDLERS,
 ];
 
@@ -57,6 +59,11 @@ fn find(
     let live = Search::of(ctx.caller.server).find(ctx.access, ctx.db, name)?;
     live.iter().try_for_each(|live| permit(ctx, args, &live.definition, false))?;
     Ok(live)
+}
+
+/// The definition with which the queries of an index are read.
+fn query_definition(ctx: &mut Context<'_, '_>, live: &LiveIndex) -> Result<Arc<Definition>, Fault> {
+    Search::of(ctx.caller.server).query_definition(ctx.access, live)
 }
 
 /// Checks that the user may read, and perhaps write, every key with a prefix of the index. Hiding

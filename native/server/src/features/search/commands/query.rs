@@ -10,8 +10,8 @@ use ferric_search::{Definition, Delivery, HybridReply, Request, hybrid_searches,
 use ferric_values::pattern::is_option;
 
 use super::{
-    cursors, default_timeout, fault_of, find, limited_timeout, replies_with_part, view_request,
-    with_default_dialect, without_relay_mark,
+    cursors, default_timeout, fault_of, find, limited_timeout, query_definition, replies_with_part,
+    view_request, with_default_dialect, without_relay_mark,
 };
 use crate::execution::memory;
 use crate::features::search::Search;
@@ -49,7 +49,8 @@ fn query(ctx: &mut Context<'_, '_>, args: Args<'_>, parse: Parser) -> Outcome {
     }
     let live = find(ctx, args, args[1])?.ok_or_else(|| no_such_index(args[1]))?;
     let arguments = with_default_dialect(ctx, &args[2..]);
-    let request = parse(&live.definition, &arguments).map_err(|error| error.to_string())?;
+    let definition = query_definition(ctx, &live)?;
+    let request = parse(&definition, &arguments).map_err(|error| error.to_string())?;
     let stand_in = stand_in(ctx, &live, &request, &arguments);
     let is_stand_in = stand_in.is_some();
     let (live, request) = stand_in.unwrap_or((live, request));
@@ -107,7 +108,8 @@ fn stand_in(
 fn hybrid(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let start = time::now();
     let live = find(ctx, args, args[1])?.ok_or_else(|| no_such_index(args[1]))?;
-    let searches = hybrid_searches(&live.definition, &args[2..]).map_err(|it| it.to_string())?;
+    let definition = query_definition(ctx, &live)?;
+    let searches = hybrid_searches(&definition, &args[2..]).map_err(|it| it.to_string())?;
     let (timeout, mut parts) = (timeout_of(ctx, &searches[0]), Vec::new());
     for request in &searches {
         let query = with_query_context(ctx, request, Delivery::Part, |ctx, context| {
@@ -150,7 +152,7 @@ fn profile(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     let args = [&args[..2], &args[keyword_at + 1..]].concat();
     let live = find(ctx, &args, args[1])?.ok_or_else(|| no_such_index(args[1]))?;
-    let request = parse(&live.definition, &with_default_dialect(ctx, &args[2..]));
+    let request = parse(&query_definition(ctx, &live)?, &with_default_dialect(ctx, &args[2..]));
     let (request, start) = (request.map_err(|error| error.to_string())?, time::now());
     let is_resp3 = ctx.reply.protocol() == Protocol::Resp3;
     let label = |out: &mut Encoder, label| {
@@ -195,7 +197,8 @@ pub(super) fn with_query_context<R>(
 /// `FT.EXPLAIN index query [option ...]`, with the options of FT.SEARCH.
 fn explain(ctx: &mut Context<'_, '_>, args: Args<'_>, as_lines: bool) -> Outcome {
     let live = find(ctx, args, args[1])?.ok_or_else(|| no_such_index(args[1]))?;
-    let request = Request::search(&live.definition, &with_default_dialect(ctx, &args[2..]));
+    let definition = query_definition(ctx, &live)?;
+    let request = Request::search(&definition, &with_default_dialect(ctx, &args[2..]));
     let text = request.map_err(|error| error.to_string())?.explain();
     if as_lines {
         ctx.reply.array(text.split('\n').count());

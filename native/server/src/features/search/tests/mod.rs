@@ -5,6 +5,7 @@ mod consistency;
 mod eviction;
 mod limits;
 mod names;
+mod options;
 mod restarts;
 mod seeded;
 mod streaming;

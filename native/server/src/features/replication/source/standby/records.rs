@@ -43,7 +43,10 @@ fn write_record(
 ) -> Outcome {
     let key = ctx.access.reserved_key(name);
     let put = |value| Op::Put { key, meta: string::meta(expiry_ms), value };
-    if value.is_some() {
+    if let Some(value) = value {
+        if name == definitions::KEY {
+            definitions::check_copy(ctx.access.format(), value)?;
+        }
         ctx.access.set_adds_data(true);
     }
     ctx.access.acquire(&key)?.write(&[value.map_or(Op::Delete { key }, put)])?;

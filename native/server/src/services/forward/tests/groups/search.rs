@@ -124,6 +124,21 @@ fn aliases_new_fields_tags_and_the_default_dialect_apply_to_all_groups() {
 }
 
 #[test]
+fn filters_synonyms_and_sort_keys_apply_to_all_groups() {
+    let (mut world, [mut client]) = two_groups([1]);
+    let create = "FT.CREATE i FILTER @n>1 SKIPINITIALSCAN SCHEMA t TEXT n NUMERIC";
+    let documents = "HSET a t boy n 3; HSET b t kid n 2; HSET c t kid n 1";
+    client.run(&mut world, &format!("HSET d t boy n 4; {create}; FT.SYNUPDATE i g boy kid"));
+    client.run(&mut world, documents);
+    world.pass(300);
+    wait_for_builds(&world);
+    let mut run = |command| client.run(&mut world, command);
+    assert_eq!(run("FT.SEARCH i boy SORTBY n NOCONTENT WITHSORTKEYS"), "[2 b #2 a #3]");
+    assert_eq!(run("FT.SYNDUMP i"), "[boy [g] kid [g]]");
+    assert_eq!(run(create), "Index already exists");
+}
+
+#[test]
 fn a_hybrid_search_ranks_the_documents_of_all_groups() {
     let (mut world, [mut client]) = two_groups([1]);
     let create = "FT.CREATE i SCHEMA t TEXT v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";

@@ -437,3 +437,19 @@ fn a_standby_with_a_full_disk_or_a_small_maxmemory_loses_nothing() {
     succeed(&standby, "CONFIG SET maxmemory 0; REPLICAOF NO ONE");
     assert_eq!(standby.run("SET own 1, DBSIZE"), ":7\r\n");
 }
+
+#[test]
+fn filters_and_synonyms_arrive_and_a_skipped_scan_loses_no_document() {
+    let writes = |n| {
+        format!(
+            "FT.CREATE i{n} PREFIX 1 {n}: FILTER @n>1 SKIPINITIALSCAN SCHEMA t TEXT; \
+             FT.SYNUPDATE i{n} g boy kid; HSET {n}:a t kid n 2; HSET {n}:b t kid n 1"
+        )
+    };
+    let (source, standby, _) = pair(&writes(1), "PING");
+    pass(&source, &standby, &writes(2));
+    for n in 1..=2 {
+        let found = standby.run(&format!("FT.SEARCH i{n} boy NOCONTENT"));
+        assert_eq!(found, format!("*2\r\n:1\r\n$3\r\n{n}:a\r\n"));
+    }
+}

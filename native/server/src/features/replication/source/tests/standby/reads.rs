@@ -57,7 +57,7 @@ const READS: &[(&str, &str)] = &[
     ("TS.RANGE,TS.REVRANGE,TS.NRANGE 1,TS.NREVRANGE 1", "raw - + LATEST"),
     ("TS.MGET,TS.MRANGE - +,TS.MREVRANGE - +", "FILTER k=v"),
     ("FT.SEARCH,FT.AGGREGATE,FT.EXPLAIN,FT.EXPLAINCLI,FT.SPELLCHECK,FT.TAGVALS", "index tag"),
-    ("FT.INFO index,FT.PROFILE index SEARCH QUERY *,FT.DICTDUMP terms", ""),
+    ("FT.INFO index,FT.PROFILE index SEARCH QUERY *,FT.DICTDUMP terms,FT.SYNDUMP index", ""),
     ("FT.SUGLEN words,FT.SUGGET words h", ""),
     ("FT.HYBRID", "index SEARCH 1 VSIM @v $v PARAMS 2 v AAAA"),
     ("FT.CURSOR READ,FT.CURSOR DEL", "index {cursor}"),

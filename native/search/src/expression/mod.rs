@@ -3,14 +3,25 @@
 //! Arithmetic on a missing value or null is undefined. A comparison with a missing value is false
 //! unless it is `!=`, and null is less than every value.
 
+mod dates;
+mod function;
+mod parse;
+mod strings;
+
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-use super::function::Function;
 use crate::context::WorkMeter;
 use crate::error::{Result, excerpt, invalid};
 use crate::limits::MAX_COMPUTED_BYTES;
 use crate::row::{Cell, Row};
+use function::Function;
+
+/// Gives the position of the column with a name.
+pub(crate) type ColumnLookup<'a> = &'a mut dyn FnMut(&[u8]) -> Result<usize>;
+
+/// Gives the value of the parameter with a name.
+pub(crate) type ParameterLookup<'a> = &'a dyn Fn(&[u8]) -> Result<&'a [u8]>;
 
 pub(crate) enum Expression {
     Constant(Cell),
@@ -35,7 +46,7 @@ impl Expression {
     }
 
     /// Appends the columns that it reads.
-    pub(super) fn add_columns(&self, columns: &mut Vec<usize>) {
+    pub fn add_columns(&self, columns: &mut Vec<usize>) {
         match self {
             Expression::Constant(_) => (),
             Expression::Column(column) => columns.push(*column),
@@ -112,11 +123,11 @@ fn is_true(cell: &Cell) -> bool {
     }
 }
 
-pub(super) fn boolean(value: bool) -> Cell {
+fn boolean(value: bool) -> Cell {
     Cell::Computed(u8::from(value).into())
 }
 
-pub(super) fn number(cell: &Cell) -> Result<f64> {
+fn number(cell: &Cell) -> Result<f64> {
     cell.number().ok_or_else(|| {
         invalid!("Could not convert `{}` to a number", excerpt(&cell.text().unwrap_or_default()))
     })

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use super::expression::{boolean, number};
 use super::function::Values;
+use super::{boolean, number};
 use crate::error::{Result, invalid};
 use crate::limits::{MAX_COMPUTED_BYTES, MAX_FIELD_VALUES};
 use crate::row::Cell;

@@ -4,14 +4,12 @@ use std::cmp::Ordering;
 
 use ferric_values::numbers::parse_f64;
 
-use super::ColumnLookup;
-use super::expression::{Expression, Operator};
 use super::function::Function;
+use super::{ColumnLookup, Expression, Operator, ParameterLookup};
 use crate::error::{Result, excerpt, invalid};
 use crate::limits::{MAX_EXPRESSION_BYTES, MAX_EXPRESSION_TERMS, MAX_NESTING};
-use crate::query::QueryOptions;
-use crate::query::scanner::{Scanner, unescape};
 use crate::row::Cell;
+use crate::scanner::{Scanner, unescape};
 
 /// The precedence of `^`, which alone groups to the right and binds tighter than a sign.
 const POWER: u8 = 6;
@@ -36,9 +34,9 @@ const OPERATORS: &[(&str, u8, Operator)] = &[
 
 const SUBTRACT: Operator = Operator::Arithmetic(|a, b| a - b);
 
-struct Parser<'a, 'c> {
+struct Parser<'a, 'p, 'c> {
     scanner: Scanner<'a>,
-    options: &'a QueryOptions<'a>,
+    parameter: ParameterLookup<'p>,
     column: ColumnLookup<'c>,
     term_count: usize,
     /// Length of the expression and of the parameters that were copied into it.
@@ -48,11 +46,11 @@ struct Parser<'a, 'c> {
 impl Expression {
     pub fn parse(
         text: &[u8],
-        options: &QueryOptions<'_>,
+        parameter: ParameterLookup<'_>,
         column: ColumnLookup<'_>,
     ) -> Result<Expression> {
         let scanner = Scanner::new(text);
-        let mut parser = Parser { scanner, options, column, term_count: 0, byte_count: 0 };
+        let mut parser = Parser { scanner, parameter, column, term_count: 0, byte_count: 0 };
         parser.count_bytes(text.len())?;
         let expression = parser.binary(0, 0)?;
         parser.scanner.skip_spaces();
@@ -60,7 +58,7 @@ impl Expression {
     }
 }
 
-impl Parser<'_, '_> {
+impl Parser<'_, '_, '_> {
     fn count_bytes(&mut self, bytes: usize) -> Result<()> {
         self.byte_count += bytes;
         if self.byte_count > MAX_EXPRESSION_BYTES {
@@ -102,7 +100,7 @@ impl Parser<'_, '_> {
         } else if self.scanner.accept("@") {
             Expression::Column((self.column)(&self.scanner.word()?)?)
         } else if self.scanner.accept("$") {
-            let value = self.options.parameter(&self.scanner.word()?)?;
+            let value = (self.parameter)(&self.scanner.word()?)?;
             self.count_bytes(value.len())?;
             Expression::Constant(Cell::Text(value.into()))
         } else if let Some(b'"' | b'\'') = self.scanner.peek() {

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use chrono::{Datelike, NaiveDateTime};
 
-use super::expression::{boolean, number};
+use super::{boolean, number};
 use super::{dates, strings};
 use crate::arguments::keyword;
 use crate::error::{Result, invalid, unsupported};
