@@ -28,7 +28,7 @@ defmodule FerricStore.Embedded.Search do
   @search_options [params: [], return: nil, sort_by: nil, offset: 0, limit: 10, scores: false]
   @field_types [:tag, :numeric, :text, :geo, :vector]
   @field_options ~w(separator casesensitive weight nostem indexempty indexmissing sortable)a
-  @vector_options ~w(type dim distance_metric m ef_construction ef_runtime)a
+  @vector_options ~w(type dim distance_metric m ef_construction ef_runtime compression)a
   @vector_defaults [algorithm: :hnsw, type: :float32, distance_metric: :cosine]
 
   @doc """
@@ -46,7 +46,7 @@ defmodule FerricStore.Embedded.Search do
       `:sortable` - as in `FT.CREATE`
     * for a vector, `:dim`, which is required; `:algorithm`, `:hnsw` by default or `:flat`;
       `:distance_metric`, `:cosine` by default, `:l2` or `:ip`; `:type`, `:float32` by default;
-      `:m`, `:ef_construction` and `:ef_runtime`
+      `:m`, `:ef_construction`, `:ef_runtime`, and `compression: :sq8` for a byte per dimension
 
   ## Options
 

@@ -101,7 +101,7 @@ impl<'a> Written<'a> {
                 ("K", count) if !is_range => size = Some(escaped(count)),
                 ("RADIUS", radius) if is_range => size = Some(escaped(radius)),
                 ("YIELD_SCORE_AS", name) => self.score_names[1] = Some(name),
-                ("EF_RUNTIME" | "EPSILON" | "SHARD_K_RATIO", value) => {
+                ("EF_RUNTIME" | "SEARCH_WINDOW_SIZE" | "EPSILON" | "SHARD_K_RATIO", value) => {
                     attributes.extend([b"$", option, b":", &escaped(value), b";"].concat());
                 }
                 _ => return Err(unsupported("VSIM option", option)),

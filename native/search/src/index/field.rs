@@ -60,7 +60,7 @@ impl FieldIndex {
             }
             (FieldData::Numbers(index), Some(Value::Numbers(numbers))) => index.set(id, &numbers),
             (FieldData::Points(index), Some(Value::Points(points))) => index.set(id, &points),
-            (FieldData::Vectors(index), Some(Value::Vector(vector))) => index.set(id, vector),
+            (FieldData::Vectors(index), Some(Value::Vector(vector))) => index.set(id, &vector),
             (FieldData::Shapes(index), Some(Value::Shape(shape))) => index.set(id, shape),
             _ => return self.remove(id),
         }

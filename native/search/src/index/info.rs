@@ -160,14 +160,24 @@ fn attribute(field: &Field, protocol: Protocol) -> Item<'_> {
         FieldType::Shape(system) => pairs.push(("coord_system", Item::name(system.name()))),
         FieldType::Vector(options) => {
             pairs.extend([
-                ("algorithm", Item::name(if options.graph.is_some() { "HNSW" } else { "FLAT" })),
+                ("algorithm", Item::name(options.algorithm())),
                 ("data_type", Item::name(options.element.name())),
                 ("dim", Item::Count(options.dimensions as u64)),
                 ("distance_metric", Item::name(options.metric.name())),
             ]);
-            if let Some(graph) = options.graph {
-                pairs.push(("M", Item::Count(graph.degree as u64)));
-                pairs.push(("ef_construction", Item::Count(graph.ef_construction as u64)));
+            match options.graph {
+                Some(graph) if options.is_vamana => pairs.extend([
+                    ("graph_max_degree", Item::Count(2 * graph.degree as u64)),
+                    ("construction_window_size", Item::Count(graph.ef_construction as u64)),
+                ]),
+                Some(graph) => pairs.extend([
+                    ("M", Item::Count(graph.degree as u64)),
+                    ("ef_construction", Item::Count(graph.ef_construction as u64)),
+                ]),
+                None => (),
+            }
+            if options.is_compressed {
+                pairs.push(("compression", Item::name("SQ8")));
             }
         }
     }

@@ -35,8 +35,10 @@ impl Parser<'_> {
         for (option, value) in options {
             match keyword(&option).as_str() {
                 "AS" | "YIELD_DISTANCE_AS" => alias = value,
-                "EF_RUNTIME" if graph.is_none() => return Err(needs_graph("EF_RUNTIME")),
-                "EF_RUNTIME" => width = Some(integer(&value, "EF_RUNTIME", 1..=MAX_RESULTS)?),
+                name @ ("EF_RUNTIME" | "SEARCH_WINDOW_SIZE") => {
+                    graph.ok_or_else(|| needs_graph(name))?;
+                    width = Some(integer(&value, name, 1..=MAX_RESULTS)?);
+                }
                 "HYBRID_POLICY" => {
                     exact = match keyword(&value).as_str() {
                         "ADHOC_BF" => true,

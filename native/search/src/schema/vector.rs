@@ -1,5 +1,7 @@
 //! The options of a vector field.
 
+pub(crate) use ferric_vectors::Metric;
+
 use crate::arguments::{Arguments, keyword, non_negative};
 use crate::error::{Error, Result, invalid, unsupported};
 use crate::limits::{
@@ -13,6 +15,10 @@ pub(crate) struct VectorOptions {
     pub metric: Metric,
     /// `None` for `FLAT`.
     pub graph: Option<GraphOptions>,
+    /// The graph was asked for as `SVS-VAMANA`, which has other names for its options.
+    pub is_vamana: bool,
+    /// `COMPRESSION`: the index has a byte for each element.
+    pub is_compressed: bool,
 }
 
 /// The parameters of HNSW.
@@ -26,13 +32,26 @@ pub(crate) struct GraphOptions {
     pub epsilon: f64,
 }
 
+/// All stand for one byte per element. Redis Open Source also treats those of `SVS-VAMANA` so.
+const COMPRESSIONS: [&str; 7] =
+    ["SQ8", "LVQ8", "LVQ4", "LVQ4X4", "LVQ4X8", "LEANVEC4X8", "LEANVEC8X8"];
+
 impl VectorOptions {
+    /// The name of its algorithm.
+    pub fn algorithm(&self) -> &'static str {
+        match self.graph {
+            None => "FLAT",
+            Some(_) if self.is_vamana => "SVS-VAMANA",
+            Some(_) => "HNSW",
+        }
+    }
+
     /// Parses the arguments after `VECTOR`.
     pub fn parse(arguments: &mut Arguments<'_>) -> Result<VectorOptions> {
         let algorithm = arguments.value("VECTOR")?;
         let mut graph = match keyword(algorithm).as_str() {
             "FLAT" => None,
-            "HNSW" => Some(GraphOptions {
+            "HNSW" | "SVS-VAMANA" => Some(GraphOptions {
                 degree: 16,
                 ef_construction: 200,
                 ef_runtime: 10,
@@ -40,6 +59,8 @@ impl VectorOptions {
             }),
             _ => return Err(unsupported("Vector algorithm", algorithm)),
         };
+        let is_vamana = keyword(algorithm) == "SVS-VAMANA";
+        let mut is_compressed = false;
         let (mut element, mut dimensions, mut metric) = (None, None, None);
         let mut options = Arguments::new(arguments.list("VECTOR", MAX_LIST_ITEMS)?);
         while let Some(option) = options.next() {
@@ -47,9 +68,29 @@ impl VectorOptions {
             match (name.as_str(), &mut graph) {
                 ("TYPE", _) => element = Some(ElementType::parse(options.value(&name)?)?),
                 ("DIM", _) => dimensions = Some(options.integer(&name, 1..=MAX_DIMENSIONS)?),
-                ("DISTANCE_METRIC", _) => metric = Some(Metric::parse(options.value(&name)?)?),
+                ("DISTANCE_METRIC", _) => metric = Some(parse_metric(options.value(&name)?)?),
                 // Hints for preallocation. Each vector is allocated when it is added.
                 ("INITIAL_CAP" | "BLOCK_SIZE", _) => _ = options.integer(&name, 0..=usize::MAX)?,
+                ("COMPRESSION", _) => {
+                    let method = options.value(&name)?;
+                    is_compressed = COMPRESSIONS.contains(&keyword(method).as_str());
+                    if !is_compressed {
+                        return Err(unsupported("Compression", method));
+                    }
+                }
+                // Each vector has a scale of its own, so none has to wait for training.
+                ("TRAINING_THRESHOLD", _) if is_vamana => {
+                    options.integer(&name, 0..=usize::MAX)?;
+                }
+                ("GRAPH_MAX_DEGREE", Some(graph)) if is_vamana => {
+                    graph.degree = options.integer(&name, 4..=2 * MAX_GRAPH_DEGREE)?.div_ceil(2);
+                }
+                ("CONSTRUCTION_WINDOW_SIZE", Some(graph)) if is_vamana => {
+                    graph.ef_construction = options.integer(&name, 1..=MAX_EF_CONSTRUCTION)?;
+                }
+                ("SEARCH_WINDOW_SIZE", Some(graph)) if is_vamana => {
+                    graph.ef_runtime = options.integer(&name, 1..=MAX_RESULTS)?;
+                }
                 ("M", Some(graph)) => {
                     graph.degree = options.integer(&name, 2..=MAX_GRAPH_DEGREE)?
                 }
@@ -73,6 +114,8 @@ impl VectorOptions {
             dimensions: dimensions.ok_or_else(|| missing("DIM"))?,
             metric: metric.ok_or_else(|| missing("DISTANCE_METRIC"))?,
             graph,
+            is_vamana,
+            is_compressed,
         })
     }
 }
@@ -107,28 +150,8 @@ impl ElementType {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Metric {
-    /// One minus the inner product of vectors that were normalized when they were read.
-    Cosine,
-    /// One minus the inner product.
-    InnerProduct,
-    /// The square of the Euclidean distance, as in Redis.
-    Euclidean,
-}
-
-impl Metric {
-    pub fn parse(name: &[u8]) -> Result<Metric> {
-        let all = [Metric::Cosine, Metric::InnerProduct, Metric::Euclidean];
-        let found = all.into_iter().find(|metric| metric.name() == keyword(name));
-        found.ok_or_else(|| unsupported("Distance metric", name))
-    }
-
-    pub fn name(self) -> &'static str {
-        match self {
-            Metric::Cosine => "COSINE",
-            Metric::InnerProduct => "IP",
-            Metric::Euclidean => "L2",
-        }
-    }
+fn parse_metric(name: &[u8]) -> Result<Metric> {
+    let all = [Metric::Cosine, Metric::InnerProduct, Metric::Euclidean];
+    let found = all.into_iter().find(|metric| metric.name() == keyword(name));
+    found.ok_or_else(|| unsupported("Distance metric", name))
 }

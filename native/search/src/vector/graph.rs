@@ -1,7 +1,4 @@
-//! A hierarchical graph over some of a field's vectors, as in HNSW.
-//!
-//! The lowest layer has every node. One of every `M` nodes of a layer is also in the next, and a
-//! search descends through the layers to find where to begin on the lowest.
+//! A [graph](ferric_vectors) over some of a field's vectors.
 //!
 //! Nodes are only appended. The node of a removed or replaced vector is *dead*: searches pass
 //! through it, but do not return it. [`super::VectorIndex`] replaces a graph with many dead nodes.
@@ -9,26 +6,22 @@
 //! Equal vectors share a node. As nodes of their own, they would fill each other's links, and a
 //! search that reached them could not leave.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 
-use diskann::ANNResult;
+use ferric_vectors::{GraphError, Node, PointFormat, Word, max_links};
 use roaring::RoaringBitmap;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::Vector;
-use super::codec::{Codec, PointFormat, Word};
-use super::layer::Layer;
-use super::storage::Node;
-use crate::blocks::{BlockReader, BlockWriter, corrupt, ensure};
+use super::codec::Codec;
+use super::storage::Storage;
+use crate::blocks::{BlockReader, BlockWriter, ensure};
 use crate::layout::{ALLOCATION_BYTES, Column, DocId};
 use crate::schema::GraphOptions;
 
 /// The document of a dead node.
 const DEAD: DocId = DocId::MAX;
-
-/// The width of a search on the upper layers.
-const DESCENT_WIDTH: usize = 4;
 
 /// The width of the search for a node that a new vector can share.
 const SHARING_WIDTH: usize = 12;
@@ -41,7 +34,7 @@ pub(super) struct Graph {
     codec: Codec,
     options: GraphOptions,
     /// From the lowest. None is empty.
-    layers: Vec<Layer>,
+    layers: Vec<Storage>,
     /// By node of the lowest layer.
     documents: Vec<DocId>,
     /// The further documents of the nodes that have several.
@@ -87,7 +80,7 @@ impl Graph {
     }
 
     pub fn memory_bytes(&self) -> usize {
-        self.layers.iter().map(|layer| layer.storage().memory_bytes()).sum::<usize>()
+        self.layers.iter().map(Storage::memory_bytes).sum::<usize>()
             + self.node_count() * (Column::<DocId>::SLOT_BYTES + Column::<Option<Node>>::SLOT_BYTES)
             + self.copies.len() * COPIES_BYTES
             + self.copy_count * (COPY_BYTES + Column::<Option<Node>>::SLOT_BYTES)
@@ -95,7 +88,7 @@ impl Graph {
 
     /// What a node adds to [`Graph::memory_bytes`] on average.
     pub fn node_bytes(format: PointFormat, GraphOptions { degree, .. }: GraphOptions) -> usize {
-        let in_layer = |degree| (format.words() + 1 + Layer::max_links(degree)) * size_of::<Word>();
+        let in_layer = |degree| (format.words() + 1 + max_links(degree)) * size_of::<Word>();
         in_layer(2 * degree)
             + in_layer(degree) / (degree - 1)
             + Column::<DocId>::SLOT_BYTES
@@ -134,31 +127,34 @@ impl Graph {
     }
 
     /// Links one of the unlinked vectors, if there is any. After an error the graph is unusable.
-    pub fn link_next(&mut self, vectors: &Column<Vector>) -> ANNResult<()> {
+    pub fn link_next<'v>(
+        &mut self,
+        vector_of: impl Fn(DocId) -> Cow<'v, [f32]>,
+    ) -> Result<(), GraphError> {
         let Some(id) = self.unlinked.min() else { return Ok(()) };
         self.unlinked.remove(id);
-        let point = self.codec.encode(vectors.get(id));
+        let point = self.codec.encode(&vector_of(id));
         let starts = self.starts(&point)?;
         if let Some((lowest, start)) = self.layers.first().zip(starts.first()) {
-            let is_equal =
-                |node: &Node| self.codec.format.coincide(&point, lowest.storage().point(*node));
-            let near = lowest.search(&point, SHARING_WIDTH, *start)?;
+            let is_equal = |node: &Node| self.codec.format.coincide(&point, lowest.point(*node));
+            let near = lowest.layer().search(&point, SHARING_WIDTH, *start)?;
             if let Some(node) = near.into_iter().chain([*start]).find(is_equal) {
                 self.share(node, id);
                 return Ok(());
             }
         }
-        let height = self.append(id, &point)?;
+        let height = self.append(id, &point);
         // A layer that the node has just begun has no start, and nothing to link to.
-        let mut layers = self.layers[..height].iter_mut().zip(starts);
-        layers.try_for_each(|(layer, start)| layer.link_last(start))
+        self.layers[..height].iter().zip(starts).try_for_each(|(storage, start)| {
+            storage.layer().link(storage.len() as Node - 1, self.options.ef_construction, start)
+        })
     }
 
     /// About the `width` nearest nodes, nearest first.
-    pub fn search(&self, query: &[f32], width: usize) -> ANNResult<Vec<Node>> {
+    pub fn search(&self, query: &[f32], width: usize) -> Result<Vec<Node>, GraphError> {
         let query = &self.codec.encode(query);
         let Some(start) = self.starts(query)?.first().copied() else { return Ok(Vec::new()) };
-        self.layers[0].search(query, width, start)
+        self.layers[0].layer().search(query, width, start)
     }
 
     pub fn documents_of(&self, node: Node) -> impl Iterator<Item = DocId> {
@@ -167,11 +163,10 @@ impl Graph {
     }
 
     /// For each layer, a node near `point`.
-    fn starts(&self, point: &[Word]) -> ANNResult<Vec<Node>> {
+    fn starts(&self, point: &[Word]) -> Result<Vec<Node>, GraphError> {
         let mut starts = vec![0; self.layers.len()];
-        for (level, layer) in self.layers.iter().enumerate().skip(1).rev() {
-            let nearest = layer.search(point, DESCENT_WIDTH, starts[level])?;
-            starts[level - 1] = self.node_below(nearest.first().copied().unwrap_or(starts[level]));
+        for (level, storage) in self.layers.iter().enumerate().skip(1).rev() {
+            starts[level - 1] = self.node_below(storage.layer().descend(point, starts[level])?);
         }
         Ok(starts)
     }
@@ -185,8 +180,8 @@ impl Graph {
     }
 
     /// Adds a node without links. Returns the number of layers that it is in.
-    fn append(&mut self, id: DocId, point: &[Word]) -> ANNResult<usize> {
-        let GraphOptions { degree, ef_construction, .. } = self.options;
+    fn append(&mut self, id: DocId, point: &[Word]) -> usize {
+        let degree = self.options.degree;
         match id {
             DEAD => self.dead_count += 1,
             _ => self.node_of.set(id, Some(self.node_count() as Node)),
@@ -196,14 +191,14 @@ impl Graph {
         loop {
             if level == self.layers.len() {
                 let degree = if level == 0 { 2 * degree } else { degree };
-                self.layers.push(Layer::new(self.codec.format, degree, ef_construction)?);
+                self.layers.push(Storage::new(self.codec.format, degree));
             }
-            let storage = self.layers[level].storage_mut();
+            let storage = &mut self.layers[level];
             let node = storage.len() as Node;
             storage.push(point);
             level += 1;
             if self.node_below(node / degree as Node) != node {
-                return Ok(level);
+                return level;
             }
         }
     }
@@ -213,9 +208,9 @@ impl Graph {
         out.count(self.node_count())?;
         for (node, id) in (0..).zip(&self.documents) {
             out.u32(*id)?;
-            out.write_all(bytemuck::cast_slice(self.layers[0].storage().point(node)))?;
+            out.write_all(bytemuck::cast_slice(self.layers[0].point(node)))?;
         }
-        self.layers.iter().try_for_each(|layer| layer.storage().save_links(out))?;
+        self.layers.iter().try_for_each(|layer| layer.save_links(out))?;
         out.count(self.copy_count)?;
         self.copies.iter().try_for_each(|(node, ids)| {
             ids.iter().try_for_each(|id| out.u32(*node).and_then(|()| out.u32(id)))
@@ -230,9 +225,9 @@ impl Graph {
             let id = input.u32()?;
             ensure(id == DEAD || self.unlinked.remove(id), "a node has no vector")?;
             input.read_exact(bytemuck::cast_slice_mut(&mut point))?;
-            self.append(id, &point).map_err(corrupt)?;
+            self.append(id, &point);
         }
-        self.layers.iter().try_for_each(|layer| layer.storage().load_links(input))?;
+        self.layers.iter().try_for_each(|layer| layer.load_links(input))?;
         for _ in 0..input.u32()? {
             let (node, id) = (input.u32()?, input.u32()?);
             let is_valid = (node as usize) < self.node_count() && self.unlinked.remove(id);

@@ -5,29 +5,27 @@
 //! graph beside the first and then switches to it, so recall does not decay with updates.
 
 mod codec;
-mod distance;
 mod element;
 mod graph;
-mod layer;
 mod search;
 mod storage;
+mod stored;
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
+use ferric_vectors::{GraphError, MAX_EXACT_VECTORS};
 use roaring::RoaringBitmap;
 
 use crate::blocks::{BlockReader, BlockWriter, ensure};
 use crate::layout::{Column, DocId, SHARED_BYTES};
 use crate::limits::MAX_FIELD_VALUES;
 use crate::schema::{GraphOptions, VectorOptions};
-use codec::{Codec, PointFormat};
+use codec::{Codec, point_format};
 pub(crate) use element::{decode, prepare};
 use graph::Graph;
 pub(crate) use search::Candidates;
-
-/// Up to this many vectors, exact search is about as fast as a graph.
-const MAX_EXACT_VECTORS: usize = 1000;
+use stored::Stored;
 
 /// The vectors whose mean is the center of a graph's quantization.
 const CENTER_SAMPLE_VECTORS: usize = 500;
@@ -41,7 +39,7 @@ pub(crate) type Vector = Arc<[f32]>;
 pub(crate) struct VectorIndex {
     options: VectorOptions,
     /// Each document's vectors, end to end.
-    vectors: Column<Vector>,
+    vectors: Column<Stored>,
     vector_bytes: usize,
     /// The number of documents that belong in the graph.
     count: usize,
@@ -80,7 +78,7 @@ impl VectorIndex {
 
     pub fn memory_bytes(&self, slots: usize) -> usize {
         let graphs = self.graph.iter().chain(&self.successor);
-        slots * Column::<Vector>::SLOT_BYTES
+        slots * Column::<Stored>::SLOT_BYTES
             + self.vector_bytes
             + graphs.map(|graph| graph.memory_bytes()).sum::<usize>()
     }
@@ -90,20 +88,24 @@ impl VectorIndex {
         let Some(options) = self.options.graph.filter(|_| self.graph_error.is_none()) else {
             return 0;
         };
-        let format =
-            PointFormat { metric: self.options.metric, dimensions: self.options.dimensions };
+        let format = point_format(self.options.metric, self.options.dimensions);
         let count = self.graph.as_ref().map_or(self.count, |graph| graph.unlinked.len() as usize);
         count * Graph::node_bytes(format, options)
     }
 
-    pub fn set(&mut self, id: DocId, vector: Vector) {
+    pub fn set(&mut self, id: DocId, vector: &[f32]) {
+        self.store(id, stored::encode(&self.options, vector));
+    }
+
+    fn store(&mut self, id: DocId, vector: Stored) {
         if *self.vectors.get(id) == vector {
             return;
         }
         self.remove(id);
         self.vector_bytes += SHARED_BYTES + size_of_val(&*vector);
-        let is_single = vector.len() == self.options.dimensions;
-        let is_zero = vector.iter().all(|element| *element == 0.0);
+        let is_single = vector.len() == stored::words(&self.options);
+        let is_zero =
+            is_single && stored::decode(&self.options, &vector).iter().all(|it| *it == 0.0);
         self.vectors.set(id, vector);
         if !is_single || is_zero {
             let outside = if is_single { &mut self.zeros } else { &mut self.multiple };
@@ -178,12 +180,13 @@ impl VectorIndex {
     fn new_graph(&self, options: GraphOptions, present: &RoaringBitmap) -> Box<Graph> {
         let single = present - &self.multiple - &self.zeros;
         let ids = single.iter().step_by(1 + self.count / CENTER_SAMPLE_VECTORS);
-        let sample: Vec<_> = ids.map(|id| &**self.vectors.get(id)).collect();
+        let sample: Vec<_> =
+            ids.map(|id| stored::decode(&self.options, self.vectors.get(id))).collect();
         let codec = Codec::new(self.options.metric, self.options.dimensions, &sample);
         Box::new(Graph::new(codec, options, single))
     }
 
-    fn step(&mut self, present: &RoaringBitmap) -> diskann::ANNResult<()> {
+    fn step(&mut self, present: &RoaringBitmap) -> Result<(), GraphError> {
         if let Some(options) = self.options.graph.filter(|_| self.needs_new_graph()) {
             self.successor = Some(self.new_graph(options, present));
         }
@@ -195,7 +198,8 @@ impl VectorIndex {
         self.steps += 1;
         let serving_turn = unlinked > 0 && self.steps.is_multiple_of(STEPS_PER_SERVING_STEP);
         let successor = self.successor.as_mut().filter(|_| !serving_turn);
-        successor.or(self.graph.as_mut()).map_or(Ok(()), |graph| graph.link_next(&self.vectors))
+        let vector_of = |id| stored::decode(&self.options, self.vectors.get(id));
+        successor.or(self.graph.as_mut()).map_or(Ok(()), |graph| graph.link_next(vector_of))
     }
 
     /// An unfinished successor is not saved. Maintenance begins it again after loading.
@@ -211,7 +215,7 @@ impl VectorIndex {
 
     pub fn load(&mut self, present: &RoaringBitmap, input: &mut BlockReader<'_>) -> io::Result<()> {
         for id in present {
-            self.set(id, load_vector(self.options.dimensions, input)?);
+            self.store(id, load_vector(stored::words(&self.options), input)?);
         }
         if let (1, Some(options)) = (input.u32()?, self.options.graph) {
             let mut graph = self.new_graph(options, present);
@@ -222,13 +226,12 @@ impl VectorIndex {
     }
 }
 
-const _: () = assert!(cfg!(target_endian = "little"), "vectors are saved as they are in memory");
-
-fn load_vector(dimensions: usize, input: &mut BlockReader<'_>) -> io::Result<Vector> {
+fn load_vector(words: usize, input: &mut BlockReader<'_>) -> io::Result<Stored> {
     let len = input.u32()? as usize;
-    let is_valid = (1..=MAX_FIELD_VALUES).contains(&len) && len.is_multiple_of(dimensions);
+    // A compressed vector of one dimension has two words.
+    let is_valid = (1..=2 * MAX_FIELD_VALUES).contains(&len) && len.is_multiple_of(words);
     ensure(is_valid, "a vector has another length")?;
-    let mut vector: Vector = std::iter::repeat_n(0.0, len).collect();
+    let mut vector: Stored = std::iter::repeat_n(0, len).collect();
     input.read_exact(bytemuck::cast_slice_mut(Arc::make_mut(&mut vector)))?;
     Ok(vector)
 }

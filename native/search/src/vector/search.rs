@@ -1,17 +1,12 @@
 //! Nearest-neighbor and range searches, and the choice between the graph and exact comparison.
 
+use ferric_vectors::{COMPARISONS_PER_WIDTH, MAX_EXACT_VECTORS, MAX_WIDTH};
 use roaring::RoaringBitmap;
 
-use super::{MAX_EXACT_VECTORS, VectorIndex};
+use super::{VectorIndex, stored};
 use crate::context::WorkMeter;
 use crate::error::{Result, invalid};
 use crate::layout::DocId;
-
-/// Roughly how many exact comparisons cost as much as one unit of a graph search's width.
-const COMPARISONS_PER_WIDTH: usize = 16;
-
-/// A search of the graph cannot be interrupted, so a wider one is replaced by exact comparison.
-const MAX_SEARCH_WIDTH: usize = 8192;
 
 /// The width with which a range search begins. It doubles until it reaches beyond the radius.
 const FIRST_RANGE_WIDTH: usize = 64;
@@ -37,8 +32,9 @@ pub(crate) struct Candidates<'a> {
 impl VectorIndex {
     /// The distance from `query` of a document's nearest vector, if it has any.
     pub fn distance(&self, id: DocId, query: &[f32]) -> Option<f32> {
-        let vectors = self.vectors.get(id).chunks_exact(query.len());
-        vectors.map(|vector| self.options.metric.distance(query, vector)).reduce(f32::min)
+        let vectors = self.vectors.get(id).chunks_exact(stored::words(&self.options));
+        let vectors = vectors.map(|vector| stored::decode(&self.options, vector));
+        vectors.map(|vector| self.options.metric.distance(query, &vector)).reduce(f32::min)
     }
 
     /// The `count` nearest candidates, in no order. With a `width`, the graph may be used. Of
@@ -152,7 +148,7 @@ impl VectorIndex {
         // Half as much again for the excluded nodes, so that one search is usually enough.
         let excluded = graph.node_count() + graph.copy_count() - linked;
         let mut unfiltered = width + (3 * width * excluded).div_ceil(2 * linked);
-        while unfiltered <= MAX_SEARCH_WIDTH && unfiltered * COMPARISONS_PER_WIDTH < linked {
+        while unfiltered <= MAX_WIDTH && unfiltered * COMPARISONS_PER_WIDTH < linked {
             candidates.meter.spend(unfiltered * COMPARISONS_PER_WIDTH)?;
             let nodes = graph.search(query, unfiltered);
             let nodes = nodes.map_err(|error| invalid!("The vector graph failed: {error}"))?;
@@ -185,7 +181,8 @@ impl VectorIndex {
         mut add: impl FnMut(Neighbor),
     ) -> Result<()> {
         for id in candidates.ids {
-            candidates.meter.spend(1 + self.vectors.get(id).len() / DIMENSIONS_PER_WORK)?;
+            let elements = self.vectors.get(id).len() / stored::words(&self.options) * query.len();
+            candidates.meter.spend(1 + elements / DIMENSIONS_PER_WORK)?;
             if (candidates.visible)(id)
                 && let Some(distance) = self.distance(id, query)
             {

@@ -19,11 +19,13 @@ struct Graphs {
 impl Graphs {
     /// Field `v` has a graph, and `exact` has the same vectors without one.
     fn new(metric: &str, dimensions: usize) -> Graphs {
+        Graphs::of("HNSW 10 M 6 EF_CONSTRUCTION 24", metric, dimensions)
+    }
+
+    fn of(algorithm: &str, metric: &str, dimensions: usize) -> Graphs {
         let common = format!("TYPE FLOAT32 DIM {dimensions} DISTANCE_METRIC {metric}");
-        let schema = format!(
-            "SCHEMA g TAG v VECTOR HNSW 10 {common} M 6 EF_CONSTRUCTION 24 \
-             v AS exact VECTOR FLAT 6 {common}"
-        );
+        let schema =
+            format!("SCHEMA g TAG v VECTOR {algorithm} {common} v AS exact VECTOR FLAT 6 {common}");
         let fixture = Fixture::new(&schema, &[]);
         let mut graphs = Graphs { fixture, random: Rng::with_seed(first_seed()), dimensions };
         graphs.write(0..DOCUMENTS);
@@ -93,6 +95,23 @@ fn recall_is_high_with_quantized_vectors_also_after_loading() {
         let mut graphs = Graphs::new(metric, 97);
         graphs.fixture.reload();
         graphs.assert_high_recall();
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_compressed_field_is_smaller_and_keeps_its_recall_also_after_loading() {
+    let algorithm =
+        "SVS-VAMANA 12 GRAPH_MAX_DEGREE 12 CONSTRUCTION_WINDOW_SIZE 24 COMPRESSION LVQ8";
+    for metric in ["COSINE", "IP", "L2"] {
+        let mut graphs = Graphs::of(algorithm, metric, 6);
+        graphs.fixture.reload();
+        let recall = graphs.recall("*=>[KNN 10 @F $q]", "SEARCH_WINDOW_SIZE 16");
+        assert!(recall >= 0.95, "{metric}: {recall}");
+        let info = "graph_max_degree :12 construction_window_size :24 compression SQ8";
+        assert_contains(&graphs.fixture.info(0), info);
+        let plain = Graphs::new(metric, 6).fixture.saved().len();
+        assert!(graphs.fixture.saved().len() < plain - DOCUMENTS * 8);
     }
 }
 

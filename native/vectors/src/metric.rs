@@ -3,9 +3,27 @@
 use diskann_vector::distance::{InnerProduct, SquaredL2};
 use diskann_wide::arch::dispatch2;
 
-use crate::schema::Metric;
+/// What the distance between two vectors is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Metric {
+    /// One minus the inner product of vectors that were normalized when they were read.
+    Cosine,
+    /// One minus the inner product.
+    InnerProduct,
+    /// The square of the Euclidean distance, as in Redis.
+    Euclidean,
+}
 
 impl Metric {
+    /// Its name in Redis's commands.
+    pub fn name(self) -> &'static str {
+        match self {
+            Metric::Cosine => "COSINE",
+            Metric::InnerProduct => "IP",
+            Metric::Euclidean => "L2",
+        }
+    }
+
     /// The distance between vectors of equal length. Never NaN.
     pub fn distance(self, a: &[f32], b: &[f32]) -> f32 {
         let raw = self.raw_distance(a, b);
