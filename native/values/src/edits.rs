@@ -11,7 +11,7 @@ use crate::list::{End, List};
 use crate::page::PageFault;
 use crate::stream::StreamEdit;
 use crate::wire::Reader;
-use crate::{Collection, Kind, keyed, map, set, sorted, stream, string, time_series};
+use crate::{Collection, Kind, keyed, map, set, sorted, stream, string, time_series, vector_set};
 
 /// A removal further from the head of a list than this looks up whether the tail is nearer.
 const NEAR_ELEMENTS: usize = 4096;
@@ -53,6 +53,8 @@ pub enum Edit<'a> {
     Stream(StreamEdit<'a>),
     /// Changes a time series.
     TimeSeries(time_series::Step<'a>),
+    /// Changes a vector set.
+    VectorSet(vector_set::delta::Step<'a>),
     /// Only the whole value describes the change.
     Opaque,
 }
@@ -127,6 +129,7 @@ pub fn each_edit(
         Kind::Set => each_step(delta, set_step, emit)?,
         Kind::SortedSet => each_step(delta, sorted_step, emit)?,
         Kind::TimeSeries => each_step(delta, time_series_step, emit)?,
+        Kind::VectorSet => each_step(delta, vector_set_step, emit)?,
         Kind::Json | Kind::Bloom | Kind::Cuckoo | Kind::CountMin | Kind::TopK | Kind::TDigest => {
             emit(Edit::Opaque);
         }
@@ -183,6 +186,10 @@ fn sorted_step<'d>(reader: &mut Reader<'d>) -> Result<Edit<'d>, NoEdits> {
 
 fn time_series_step<'d>(reader: &mut Reader<'d>) -> Result<Edit<'d>, NoEdits> {
     Ok(Edit::TimeSeries(time_series::Step::read(reader)?))
+}
+
+fn vector_set_step<'d>(reader: &mut Reader<'d>) -> Result<Edit<'d>, NoEdits> {
+    Ok(Edit::VectorSet(vector_set::delta::Step::read(reader)?))
 }
 
 fn of_root(kind: Kind, delta: &[u8], emit: &mut Emit<'_>) -> Result<(), Malformed> {

@@ -31,10 +31,12 @@ pub enum Kind {
     TDigest = 11,
     /// Numbers by their times.
     TimeSeries = 12,
+    /// Named vectors, with a graph of their neighbors.
+    VectorSet = 13,
 }
 
 /// All kinds, by number.
-const KINDS: [Kind; 13] = [
+const KINDS: [Kind; 14] = [
     Kind::String,
     Kind::List,
     Kind::Hash,
@@ -48,6 +50,7 @@ const KINDS: [Kind; 13] = [
     Kind::TopK,
     Kind::TDigest,
     Kind::TimeSeries,
+    Kind::VectorSet,
 ];
 
 impl Kind {
@@ -72,6 +75,7 @@ impl Kind {
             Kind::TopK => "TopK-TYPE",
             Kind::TDigest => "TDIS-TYPE",
             Kind::TimeSeries => "TSDB-TYPE",
+            Kind::VectorSet => "vectorset",
         }
     }
 }

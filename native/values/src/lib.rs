@@ -35,6 +35,7 @@ pub mod table;
 pub mod thresholds;
 pub mod time_series;
 pub mod top_k;
+pub mod vector_set;
 mod vectors;
 pub mod wire;
 

@@ -24,6 +24,7 @@ use super::t_digest::TDigest;
 use super::thresholds::Limit;
 use super::time_series::Series;
 use super::top_k::TopK;
+use super::vector_set::{VectorSet, VectorSetDecoder};
 use super::{Collection, Kind, StoredValue, ValueError};
 
 /// OBJECT ENCODING.
@@ -42,6 +43,7 @@ pub fn encoding(entry: &Entry<'_>) -> &'static str {
         Some(Kind::TopK) => collection::<TopK>(entry),
         Some(Kind::TDigest) => collection::<TDigest>(entry),
         Some(Kind::TimeSeries) => collection::<Series>(entry),
+        Some(Kind::VectorSet) => collection::<VectorSet>(entry),
         _ => "unknown",
     }
 }
@@ -99,7 +101,7 @@ impl Codec for ValueCodec {
     fn decoded_bytes(&self, meta: Meta, len: u64) -> u64 {
         match Kind::of(meta.kind) {
             Some(Kind::Json) => 5 * len,
-            Some(Kind::Hash | Kind::Set | Kind::SortedSet) => 2 * len,
+            Some(Kind::Hash | Kind::Set | Kind::SortedSet | Kind::VectorSet) => 2 * len,
             _ => len,
         }
     }
@@ -111,6 +113,7 @@ impl Codec for ValueCodec {
             Kind::Hash => Box::<HashDecoder>::default(),
             Kind::Set => Box::<SetDecoder>::default(),
             Kind::SortedSet => Box::new(SortedSetDecoder::new(len)),
+            Kind::VectorSet => Box::<VectorSetDecoder>::default(),
             _ => return None,
         })
     }
@@ -183,6 +186,7 @@ pub fn decode(meta: Meta, image: &[u8]) -> Result<Box<dyn Object>, Malformed> {
         Some(Kind::TopK) => object::<TopK>(image),
         Some(Kind::TDigest) => object::<TDigest>(image),
         Some(Kind::TimeSeries) => object::<Series>(image),
+        Some(Kind::VectorSet) => object::<VectorSet>(image),
         _ => Err(Malformed),
     }
 }

@@ -22,6 +22,7 @@ pub mod strings;
 pub mod suggestions;
 pub mod time_series;
 mod unpaged_algebra;
+mod vector_sets;
 
 use ferric_resp::Encoder;
 
@@ -47,6 +48,7 @@ pub const FAMILIES: &[&[Command]] = &[
     probabilistic::t_digest::COMMANDS,
     json::COMMANDS,
     time_series::COMMANDS,
+    vector_sets::COMMANDS,
     suggestions::COMMANDS,
     keys::COMMANDS,
     dump::COMMANDS,

@@ -784,6 +784,29 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("type", "key:key"),
     ("unlink", "key:key+"),
     ("unsubscribe", "[channel:string+]"),
+    (
+        "vadd",
+        "key:key [REDUCE~dim:integer] format=<FP32 | VALUES> vector:string element:string [CAS] \
+         [quant_type=<NOQUANT | BIN | Q8>] [EF~width:integer] [SETATTR~attributes:string] \
+         [M~numlinks:integer]",
+    ),
+    ("vcard", "key:key"),
+    ("vdim", "key:key"),
+    ("vemb", "key:key element:string [RAW]"),
+    ("vgetattr", "key:key element:string"),
+    ("vinfo", "key:key"),
+    ("vismember", "key:key element:string"),
+    ("vlinks", "key:key element:string [WITHSCORES]"),
+    ("vrandmember", "key:key [count:integer]"),
+    ("vrange", "key:key start:string end:string [count:integer]"),
+    ("vrem", "key:key element:string"),
+    ("vsetattr", "key:key element:string json:string"),
+    (
+        "vsim",
+        "key:key format=<ELE | FP32 | VALUES> vector_or_element:string [WITHSCORES] \
+         [WITHATTRIBS] [COUNT~count:integer] [EPSILON~max_distance:double] [EF~width:integer] \
+         [FILTER~expression:string] [FILTER-EF~max_width:integer] [TRUTH] [NOTHREAD]",
+    ),
     ("watch", "key:key+"),
     ("xack", "key:key group:string id:string+"),
     (

@@ -18,3 +18,4 @@ mod sorted_sets;
 mod store;
 mod streams;
 mod strings;
+mod vector_sets;

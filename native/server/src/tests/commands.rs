@@ -39,8 +39,9 @@ fn hello_in_both_protocols() {
     let modules = |map: &str| {
         let search = module(map, "$6\r\nsearch").replace("20600", "21005");
         let series = module(map, "$10\r\ntimeseries").replace("20600", "11202");
-        ["*4\r\n", &module(map, "$2\r\nbf"), &module(map, "$6\r\nReJSON"), &search, &series]
-            .concat()
+        let vectors = module(map, "$9\r\nvectorset").replace("20600", "1");
+        let stack = [module(map, "$2\r\nbf"), module(map, "$6\r\nReJSON"), search, series];
+        format!("*5\r\n{}{vectors}", stack.concat())
     };
     let resp3 = format!("%7\r\n{fields}:3\r\n{rest}{}", modules("%4"));
     let resp2 = format!("*14\r\n{fields}:2\r\n{rest}{}", modules("*8"));

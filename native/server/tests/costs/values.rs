@@ -291,6 +291,20 @@ pub const SUBJECTS: &[Subject] = &[
         ..SKETCH
     },
     Subject {
+        name: "vector set",
+        sections: &["key", "vector set"],
+        // A smaller one is searched without its graph.
+        size: 1100,
+        fill: |world, size| {
+            world.run_each(size, |n| {
+                let vector = [7, 11, 13].map(|step| (n * n * step % 1009).to_string()).join(" ");
+                format!("VADD k VALUES 3 {vector} e{n} NOQUANT M 4 EF 8 SETATTR {{}}")
+            });
+        },
+        change: &["VSETATTR {key} e0 [{i}]"],
+        ..CELLS
+    },
+    Subject {
         name: "many time series",
         sections: &["labels"],
         size: 100,

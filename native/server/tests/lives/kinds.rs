@@ -46,6 +46,7 @@ pub enum Kind {
     Fields,
     Set,
     SortedSet,
+    VectorSet,
     Stream,
     TimeSeries,
     Json,
@@ -64,13 +65,14 @@ pub fn words(line: &str) -> Command {
 }
 
 impl Kind {
-    pub const ALL: [Kind; 14] = [
+    pub const ALL: [Kind; 15] = [
         Kind::String,
         Kind::List,
         Kind::Hash,
         Kind::Fields,
         Kind::Set,
         Kind::SortedSet,
+        Kind::VectorSet,
         Kind::Stream,
         Kind::TimeSeries,
         Kind::Json,
@@ -95,11 +97,15 @@ impl Kind {
     }
 
     pub fn adds_several(self) -> bool {
-        self.can_remove() && self != Kind::Stream || self == Kind::Json
+        self.can_remove() && !matches!(self, Kind::VectorSet | Kind::Stream) || self == Kind::Json
     }
 
     pub fn can_remove(self) -> bool {
         (Kind::List..=Kind::Stream).contains(&self)
+    }
+
+    pub fn removes_several(self) -> bool {
+        self.can_remove() && self != Kind::VectorSet
     }
 
     pub fn can_be_empty(self) -> bool {
@@ -114,6 +120,7 @@ impl Kind {
             Kind::Hash | Kind::Fields => format!("HSET {key}"),
             Kind::Set => format!("SADD {key}"),
             Kind::SortedSet => format!("ZADD {key}"),
+            Kind::VectorSet => format!("VADD {key} VALUES 2 1{id} 1000"),
             Kind::Stream => format!("XADD {key} 1{id}-0 field"),
             Kind::TimeSeries => return words(&format!("TS.ADD {key} 1{id} 1{id}")),
             Kind::Json => format!("JSON.ARRAPPEND {key} $"),
@@ -143,6 +150,7 @@ impl Kind {
             Kind::Hash | Kind::Fields => ("HDEL", |item| item.id().to_owned()),
             Kind::Set => ("SREM", |item| String::from(&*item.text)),
             Kind::SortedSet => ("ZREM", |item| String::from(&*item.text)),
+            Kind::VectorSet => ("VREM", |item| String::from(&*item.text)),
             Kind::Stream => ("XDEL", |item| format!("1{}-0", item.id())),
             _ => unreachable!("{self:?} cannot remove items"),
         };
@@ -156,6 +164,7 @@ impl Kind {
             Kind::Hash | Kind::Fields => format!("HVALS {key}"),
             Kind::Set => format!("SMEMBERS {key}"),
             Kind::SortedSet => format!("ZRANGE {key} 0 -1"),
+            Kind::VectorSet => format!("VRANGE {key} - +"),
             Kind::Stream => format!("XRANGE {key} - +"),
             Kind::TimeSeries => format!("TS.RANGE {key} - +"),
             Kind::Json => format!("JSON.GET {key}"),
@@ -168,7 +177,7 @@ impl Kind {
     }
 
     pub fn is_unordered(self) -> bool {
-        matches!(self, Kind::Hash | Kind::Fields | Kind::Set)
+        matches!(self, Kind::Hash | Kind::Fields | Kind::Set | Kind::VectorSet)
     }
 
     /// The texts of the reply to [`Kind::read`], joined by spaces, and the fields' deadlines.
@@ -176,7 +185,9 @@ impl Kind {
         let texts: Vec<&str> = items.iter().map(|item| &*item.text).collect();
         match self {
             Kind::String => texts.concat(),
-            Kind::List | Kind::Hash | Kind::Set | Kind::SortedSet => texts.join(" "),
+            Kind::List | Kind::Hash | Kind::Set | Kind::SortedSet | Kind::VectorSet => {
+                texts.join(" ")
+            }
             Kind::Fields => {
                 let deadline = |it: &Item| format!(" {}", it.expiry_ms.map_or(-1, |at| at as i64));
                 texts.join(" ") + &items.iter().map(deadline).collect::<String>()

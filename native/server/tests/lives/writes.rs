@@ -137,7 +137,7 @@ impl Writes<'_> {
         let key = self.key(kind);
         match self.state.values.get(&key).map(|value| value.items.len()) {
             None if kind.create("key").is_some() => Write::Create(key),
-            Some(len @ MAX_ITEMS..) if kind.can_remove() => Write::Remove(key, 0..len * 3 / 4),
+            Some(len @ MAX_ITEMS..) if kind.removes_several() => Write::Remove(key, 0..len * 3 / 4),
             Some(MAX_ITEMS..) => Write::Delete(vec![key]),
             _ => {
                 let count = if kind.adds_several() { pick(self.rng, &[1, 1, 3, 10]) } else { 1 };
@@ -164,7 +164,8 @@ impl Writes<'_> {
         let key = self.existing(|key| key.kind.can_remove())?;
         let len = Some(self.state.values[&key].items.len()).filter(|len| *len > 0)?;
         let start = if key.kind == Kind::List { 0 } else { self.rng.usize(..len) };
-        Some(Write::Remove(key, start..self.rng.usize(start + 1..=len)))
+        let max_end = if key.kind.removes_several() { len } else { start + 1 };
+        Some(Write::Remove(key, start..self.rng.usize(start + 1..=max_end)))
     }
 
     fn expire(&mut self) -> Option<Write> {

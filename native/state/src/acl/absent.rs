@@ -4,13 +4,11 @@
 //! leave FLUSHALL allowed.
 
 const NAMES: &str = "\
-    @array @graph @vectorset arcount ardel ardelrange arget argetrange argrep arinfo \
-    arinsert arlastitems arlen armget armset arnext arop arring arscan arseek arset bf.load \
-    client|import-source clusterscan cluster|cancelslotmigrations cluster|flushslot \
-    cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|syncslots ft._debug \
-    ft._dropifx ft.add ft.debug ft.drop ft.synadd host: post sflush \
-    stralgo tfcall tfcallasync tfunction trimslots vadd vcard vdim vemb vgetattr vinfo vismember \
-    vlinks vrandmember vrange vrem vsetattr vsim";
+    @array @graph arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems \
+    arlen armget armset arnext arop arring arscan arseek arset bf.load client|import-source \
+    clusterscan cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations \
+    cluster|migrateslots cluster|migration cluster|syncslots ft._debug ft._dropifx ft.add \
+    ft.debug ft.drop ft.synadd host: post sflush stralgo tfcall tfcallasync tfunction trimslots";
 
 /// Modules of which no command exists here.
 const PREFIXES: &str = "_ft. ai. graph. redisgears_2. rg. search. timeseries.";

@@ -37,6 +37,7 @@ pub const CATEGORIES: &[&str] = &[
     "tdigest",
     "search",
     "timeseries",
+    "vectorset",
 ];
 
 /// A set of commands and subcommands, by [`CommandEntry::index`].

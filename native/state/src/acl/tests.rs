@@ -55,7 +55,7 @@ fn superseded_command_rules_are_dropped() {
         ("+@all -@string +incr -debug +debug|digest", "+@all -@string +incr -debug +debug|digest"),
         ("+@all -get nocommands", "-@all"),
         ("allcommands", "+@all"),
-        ("+@all -VADD -GRAPH.QUERY -cluster|flushslot", "+@all"),
+        ("+@all -ARSET -GRAPH.QUERY -cluster|flushslot", "+@all"),
         ("db=1 alldbs", "-@all"),
         ("db=1 DB=3,2,3", "db=2,3 -@all"),
         ("resetdbs", "resetdbs -@all"),

@@ -18,6 +18,7 @@ use ferric_values::list::{End, List};
 use ferric_values::page::NoPages;
 use ferric_values::stream::Stream;
 use ferric_values::time_series::Series;
+use ferric_values::vector_set::VectorSet;
 use ferric_values::{Kind, StoredValue, keyed, wire};
 
 use crate::context::{Args, Context};
@@ -84,6 +85,8 @@ enum Contents {
     Frozen(Box<dyn Image>),
     /// Cloned, because an image would have to be decoded again.
     Stream(Stream),
+    /// For the same reason.
+    VectorSet(VectorSet),
     /// Already serialized, while its pages were in memory.
     Payload(Vec<u8>),
 }
@@ -114,6 +117,13 @@ pub fn payload_of<C: ?Sized>(
             lookup.bound(bytes, MAX_BYTES)?;
             charge_payload(bytes, 0)?;
             return Ok(Some((entry.meta, Contents::Payload(write::time_series(&series, pages)?))));
+        }
+        if entry.meta.kind == Kind::VectorSet as u8 {
+            let set = VectorSet::of(entry)?;
+            let bytes = modules::vector_set::payload_bytes(&set);
+            lookup.bound(bytes, MAX_BYTES)?;
+            charge_payload(bytes, 0)?;
+            return Ok(Some((entry.meta, Contents::VectorSet(set.into_owned()))));
         }
         if let Some(bytes) = paged_bytes(&entry) {
             if bytes > MIN_LIMIT {
@@ -153,6 +163,7 @@ pub fn payload_of<C: ?Sized>(
         Contents::Stream(stream) => {
             return Ok(Some((meta.expiry_ms, write::stream(&stream, &mut NoPages)?)));
         }
+        Contents::VectorSet(set) => return Ok(Some((meta.expiry_ms, write::vector_set(&set)))),
         Contents::Payload(payload) => return Ok(Some((meta.expiry_ms, payload))),
         Contents::Frozen(mut frozen) => {
             let mut image = Vec::new();

@@ -1,10 +1,12 @@
 //! Payloads of the Redis Stack module types that this store supports.
 //!
 //! The formats are documented by the modules' source code: RedisBloom, RedisJSON, and valkey-json,
-//! which writes RedisJSON's versions 0 and 3. That of time series follows observed payloads.
+//! which writes RedisJSON's versions 0 and 3. Those of time series and vector sets follow observed
+//! payloads.
 
 mod json;
 pub(super) mod time_series;
+pub(super) mod vector_set;
 mod write;
 
 use ferric_engine::{Entry, Meta};
@@ -16,6 +18,7 @@ use ferric_values::count_min::{self, CountMin};
 use ferric_values::cuckoo::{self, Cuckoo};
 use ferric_values::t_digest::{Node, TDigest};
 use ferric_values::top_k::{self, TopK};
+use ferric_values::vector_set::VectorSet;
 use ferric_values::{Collection, Kind};
 
 use super::build::Built;
@@ -44,7 +47,7 @@ const TOP_K_COUNT: usize = 16;
 type Build = fn(u16, &mut Data<'_>) -> Result<Built, Error>;
 
 /// The builder for each module type.
-const TYPES: [(&str, Build); 7] = [
+const TYPES: [(&str, Build); 8] = [
     ("MBbloom--", bloom),
     ("MBbloomCF", cuckoo),
     ("CMSk-TYPE", count_min),
@@ -52,6 +55,7 @@ const TYPES: [(&str, Build); 7] = [
     ("TDIS-TYPE", t_digest),
     ("ReJSON-RL", json::build),
     ("TSDB-TYPE", time_series::build),
+    ("vectorset", vector_set::build),
 ];
 
 /// Whether RESTORE supports this module type.
@@ -71,7 +75,7 @@ pub(super) fn build(value: payload::Value<'_>) -> Result<Built, Error> {
     Ok(built)
 }
 
-/// A canonical form that is equal for equal sketches, whichever server wrote the payload. `None`
+/// A canonical form that is equal for equal values, whichever server wrote the payload. `None`
 /// unless the payload is of a supported module type.
 pub fn comparable(payload: &[u8]) -> Option<Vec<u8>> {
     let Built { kind, image, .. } = build(payload::open(payload)?).ok()?;
@@ -81,6 +85,12 @@ pub fn comparable(payload: &[u8]) -> Option<Vec<u8>> {
         let sum: f64 = digest.centroids().iter().map(|node| node.mean * node.weight as f64).sum();
         let exact = (digest.compression(), digest.count(), digest.min(), digest.max());
         return Some(format!("{exact:?} {sum:.6e}").into_bytes());
+    }
+    if kind == Kind::VectorSet {
+        // Each server builds a graph of its own.
+        let mut bytes = Vec::with_capacity(image.len());
+        VectorSet::decode(&image).ok()?.describe(&mut |part| bytes.extend_from_slice(part));
+        return Some(bytes);
     }
     let (meta, mut writer) = (Meta { kind: kind as u8, ..Meta::default() }, Writer::default());
     write(&mut writer, kind, Entry { meta, value: &image, object: None, idle_seconds: 0 }).ok()?;

@@ -118,6 +118,7 @@ impl fmt::Display for Loss {
             Loss::Value(Kind::TopK) => "Top-K sketches",
             Loss::Value(Kind::TDigest) => "t-digests",
             Loss::Value(Kind::TimeSeries) => "time series",
+            Loss::Value(Kind::VectorSet) => "vector sets",
             Loss::NotANumber => "time series with NaN, or with rules that count it",
             Loss::Value(kind) => kind.name(),
             Loss::FieldExpiry => "expiry times of hash fields",
@@ -154,11 +155,11 @@ impl Target {
                 | Kind::TDigest
                 | Kind::TimeSeries,
             ) => self.has_modules && self.flavor != Flavor::Valkey,
-            Loss::Value(_) => true,
-            Loss::FieldExpiry => self.flavor != Flavor::Redis7,
-            Loss::Producers | Loss::Released | Loss::NotANumber => {
+            Loss::Value(Kind::VectorSet) | Loss::Producers | Loss::Released | Loss::NotANumber => {
                 matches!(self.flavor, Flavor::Any | Flavor::Redis8)
             }
+            Loss::Value(_) => true,
+            Loss::FieldExpiry => self.flavor != Flavor::Redis7,
         }
     }
 

@@ -16,6 +16,7 @@ use ferric_values::sorted::{self, SortedSet};
 use ferric_values::stream::Stream;
 use ferric_values::thresholds::Thresholds;
 use ferric_values::time_series::Series;
+use ferric_values::vector_set::VectorSet;
 use ferric_values::{Kind, StoredValue, keyed};
 
 use super::target::{Flavor, Loss, Target};
@@ -96,6 +97,7 @@ pub fn write_value(
         Kind::TimeSeries => {
             modules::time_series::write(writer, &*Series::of(entry)?, key_in_file, pages)?;
         }
+        Kind::VectorSet => modules::vector_set::write(writer, &*VectorSet::of(entry)?),
         Kind::Json | Kind::Bloom | Kind::Cuckoo | Kind::CountMin | Kind::TopK | Kind::TDigest => {
             modules::write(writer, kind, entry)?;
         }
@@ -131,6 +133,13 @@ pub(super) fn time_series(series: &Series, pages: &mut dyn PageSource) -> Result
     let mut writer = Writer::default();
     modules::time_series::write(&mut writer, series, None, pages)?;
     Ok(payload::seal(writer))
+}
+
+/// The payload of a vector set.
+pub(super) fn vector_set(set: &VectorSet) -> Vec<u8> {
+    let mut writer = Writer::default();
+    modules::vector_set::write(&mut writer, set);
+    payload::seal(writer)
 }
 
 fn write_set(writer: &mut Writer, set: set::View<'_>, flags: u8) {

@@ -74,10 +74,10 @@ fn bloom_filters() {
         (
             "HELLO 3",
             "%7 $6 server $5 redis $7 version $5 7.4.0 $5 proto :3 $2 id :1 $4 mode $10 \
-             standalone $4 role $6 master $7 modules *4 %4 $4 name $2 bf $3 ver :20600 $4 path $0  \
+             standalone $4 role $6 master $7 modules *5 %4 $4 name $2 bf $3 ver :20600 $4 path $0  \
              $4 args *0 %4 $4 name $6 ReJSON $3 ver :20600 $4 path $0  $4 args *0 %4 $4 name $6 \
              search $3 ver :21005 $4 path $0  $4 args *0 %4 $4 name $10 timeseries $3 ver \
-             :11202 $4 path $0  $4 args *0",
+             :11202 $4 path $0  $4 args *0 %4 $4 name $9 vectorset $3 ver :1 $4 path $0  $4 args *0",
         ),
         ("BF.ADD bf1 new", "#t"),
         ("BF.MEXISTS bf1 b nothing", "*2 #t #f"),

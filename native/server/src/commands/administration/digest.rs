@@ -18,6 +18,7 @@ use ferric_values::set::Set;
 use ferric_values::sorted::SortedSet;
 use ferric_values::stream::{Id, Order, Stream};
 use ferric_values::time_series::Series;
+use ferric_values::vector_set::VectorSet;
 use ferric_values::{Kind, StoredValue};
 use sha1::{Digest as _, Sha1};
 
@@ -229,6 +230,7 @@ fn contents(
         Some(Kind::TimeSeries) => {
             time_series::describe(&*Series::of(entry)?, pages, &mut |bytes| digest.mix(bytes))?;
         }
+        Some(Kind::VectorSet) => VectorSet::of(entry)?.describe(&mut |bytes| digest.mix(bytes)),
         // Other types are hashed by their image.
         _ => digest.mix(image),
     }

@@ -23,11 +23,12 @@ pub struct Module {
 }
 
 /// The modules that clients may rely on.
-pub const MODULES: [Module; 4] = [
+pub const MODULES: [Module; 5] = [
     Module { name: "bf", version: 20_600 },
     Module { name: "ReJSON", version: 20_600 },
     Module { name: "search", version: 21_005 },
     Module { name: "timeseries", version: 11_202 },
+    Module { name: "vectorset", version: 1 },
 ];
 
 const HELP: &[&str] = &["LIST", "    List the built-in modules."];

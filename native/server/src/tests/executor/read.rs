@@ -243,9 +243,9 @@ fn pending_entries_get_pages_only_in_format_6_and_a_follower_reads_them() {
 }
 
 #[test]
-fn a_cluster_takes_time_series_only_once_it_is_finalized() {
+fn a_cluster_takes_the_newest_types_only_once_it_is_finalized() {
     let mut pair = Pair::with(Some(Format::V6));
-    for command in ["TS.ADD s 1 2\n", "TS.CREATE s\n", "TS.INCRBY s 1\n"] {
+    for command in ["TS.ADD s 1 2\n", "TS.CREATE s\n", "TS.INCRBY s 1\n", "VADD s VALUES 1 1 a\n"] {
         assert!(feed(&mut pair.leader, command).contains("run `cluster finalize`"), "{command}");
     }
     assert_eq!(feed(&mut pair.leader, "TYPE s\n"), "+none");

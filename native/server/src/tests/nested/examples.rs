@@ -33,6 +33,8 @@ pub(super) const DATA: &[&str] = &[
     "TS.CREATE unused",
     "TS.CREATERULE series sums AGGREGATION sum 10",
     "TS.ADD series 5 2",
+    "VADD vectors VALUES 2 1 0 a SETATTR {}",
+    "VADD vectors VALUES 2 1 1 b",
     "FT.CREATE index PREFIX 1 hash SCHEMA one NUMERIC",
     "FT.ALIASADD alias index",
     "FT.SUGADD suggestions help 1",
@@ -248,6 +250,12 @@ pub(super) const EXAMPLES: &[&str] = &[
     "TS.CREATERULE series unused AGGREGATION max 5",
     "TS.DELETERULE series sums",
     "RENAME series new",
+    // Vector sets
+    "VADD new VALUES 2 1 2 a",
+    "VADD vectors VALUES 2 1 2 c SETATTR []",
+    "VADD vectors VALUES 2 0 1 a",
+    "VREM vectors a",
+    "VSETATTR vectors b {}",
     // JSON
     "JSON.SET json $.n 3",
     "JSON.SET json $.n 3 NX",

@@ -41,6 +41,7 @@ const VALUES: &[&str] = &[
     "TOPK.RESERVE key 3",
     "TDIGEST.CREATE key",
     "TS.ADD key 1 1 LABELS a b",
+    "VADD key VALUES 1 1 1",
 ];
 
 /// Runs a call in its own session, because the call may block or disconnect the client.

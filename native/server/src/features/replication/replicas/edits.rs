@@ -5,6 +5,8 @@ use ferric_commands::families::dump::{Flavor, Loss, Target};
 use ferric_values::edits::Edit;
 use ferric_values::list::End;
 use ferric_values::stream::{Id, StreamEdit};
+use ferric_values::vector_set::Precision;
+use ferric_values::vector_set::delta::Step;
 
 use super::output::{Output, number};
 
@@ -99,7 +101,31 @@ impl Editor<'_> {
             }
             Edit::Stream(edit) => self.write_stream(edit)?,
             Edit::TimeSeries(step) => self.write_time_series(step)?,
+            Edit::VectorSet(step) => self.write_vector_set(step)?,
             Edit::Opaque => return Err(Obstacle::Opaque),
+        }
+        Ok(())
+    }
+
+    fn write_vector_set(&mut self, step: Step<'_>) -> Result<(), Obstacle> {
+        match step {
+            // It was logged while this server had no replicas.
+            Step::Put { source: None, .. } => return Err(Obstacle::Opaque),
+            Step::Put { name, source: Some(source), .. } => {
+                let [reduced, degree] = [source.reduced_dimensions, source.degree].map(number);
+                let precision: &[u8] = match source.precision {
+                    Precision::Float => b"NOQUANT",
+                    Precision::Byte => b"Q8",
+                    Precision::Bit => b"BIN",
+                };
+                let args =
+                    [b"REDUCE", &*reduced, b"FP32", source.floats, name, precision, b"M", &degree];
+                self.on_key("VADD", &args[if source.reduced_dimensions == 0 { 2 } else { 0 }..]);
+            }
+            Step::Attributes { name, text } => self.on_key("VSETATTR", &[name, text]),
+            Step::Remove { name } => self.on_key("VREM", &[name]),
+            // A replica builds a graph of its own.
+            Step::Relink { .. } | Step::Entry { .. } => {}
         }
         Ok(())
     }

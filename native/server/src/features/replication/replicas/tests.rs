@@ -657,3 +657,18 @@ fn a_crash_that_could_not_be_stored_still_protects_a_replica_that_has_restarted(
     store.write("CONFIG SET serve-replicas yes");
     Replica::synced(&store);
 }
+
+#[test]
+fn a_replica_gets_the_vectors_that_clients_have_sent_and_no_links() {
+    let mut store = source();
+    let add = |n| format!("VADD v REDUCE 2 FP32 {n:012} element-{n} BIN M 5");
+    store.write("CONFIG SET serve-replicas-target redis8");
+    (0..100).for_each(|n| store.write(&add(n)));
+    let mut replica = Replica::synced(&store);
+    store.write(&format!("{} EF 9 SETATTR x; VREM v element-3", add(100)));
+    let changes = replica.changes(&mut store);
+    for command in [&add(100), "VSETATTR v element-100 x", "VREM v element-3"] {
+        assert!(changes.contains(command), "{command}: {changes}");
+    }
+    assert!(!changes.contains("RESTORE"), "{changes}");
+}

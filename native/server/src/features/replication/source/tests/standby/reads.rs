@@ -12,6 +12,7 @@ const DATA: &str = "SET text abc EX 9999; RPUSH list 1 2; SADD set 1 2; HSET has
     TDIGEST.CREATE digest; TDIGEST.ADD digest 3 1 2; JSON.SET json $ {\"a\":[1]}; \
     FT.SUGADD words help 1; FT.DICTADD terms a; ONCE id 3600 INCR n; HSET one v AAAA tag y; \
     TS.ADD raw 1 1 LABELS k v; TS.CREATE sum; TS.CREATERULE raw sum AGGREGATION sum 9; DEL sum; \
+    VADD vectors VALUES 2 1 2 a; \
     FT.CREATE index SCHEMA a TEXT tag TAG v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
 
 /// Commands, separated by commas, and the arguments for each of them.
@@ -54,6 +55,9 @@ const READS: &[(&str, &str)] = &[
     ("JSON.ARRLEN,JSON.OBJKEYS,JSON.OBJLEN,JSON.STRLEN", "json $.a"),
     ("JSON.ARRINDEX", "json $.a 1"),
     ("TS.GET raw,TS.INFO raw,TS.READ raw -,TS.QUERYINDEX k=v,TS.QUERYLABELS LABELS", ""),
+    ("VCARD,VDIM,VINFO,VRANDMEMBER", "vectors"),
+    ("VEMB,VGETATTR,VISMEMBER,VLINKS", "vectors a"),
+    ("VRANGE vectors - +,VSIM vectors ELE a", ""),
     ("TS.RANGE,TS.REVRANGE,TS.NRANGE 1,TS.NREVRANGE 1", "raw - + LATEST"),
     ("TS.MGET,TS.MRANGE - +,TS.MREVRANGE - +", "FILTER k=v"),
     ("FT.SEARCH,FT.AGGREGATE,FT.EXPLAIN,FT.EXPLAINCLI,FT.SPELLCHECK,FT.TAGVALS", "index tag"),
