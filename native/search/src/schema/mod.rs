@@ -202,9 +202,15 @@ impl Definition {
         Ok(Definition { synonyms, ..Definition::parse(&arguments)? })
     }
 
-    /// Whether it has a `FILTER`.
-    pub fn has_filter(&self) -> bool {
-        self.filter.is_some()
+    /// An option of it that release 0.5.0 cannot parse.
+    pub fn option_after_0_5(&self) -> Option<&'static str> {
+        let of_field = |field: &Field| match field.kind {
+            FieldType::Vector(options) if options.is_vamana => Some("SVS-VAMANA in FT.CREATE"),
+            FieldType::Vector(options) if options.is_compressed => Some("COMPRESSION in FT.CREATE"),
+            _ => None,
+        };
+        let filter = self.filter.is_some().then_some("FILTER in FT.CREATE");
+        filter.or_else(|| self.fields.iter().find_map(of_field))
     }
 
     /// Whether `SKIPINITIALSCAN` was given.

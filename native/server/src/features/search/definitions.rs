@@ -150,6 +150,11 @@ pub(super) fn require_finalized(format: Format, feature: &str) -> Outcome {
     Err(format!("ERR {feature} is not available until the cluster is finalized: {remedy}").into())
 }
 
+/// Applies [`require_finalized`] to the options of an index.
+pub(super) fn check_options(format: Format, definition: &Definition) -> Outcome {
+    definition.option_after_0_5().map_or(Ok(()), |option| require_finalized(format, option))
+}
+
 /// Applies [`require_finalized`] to the stored definitions of another store.
 pub fn check_copy(format: Format, value: &[u8]) -> Outcome {
     if format >= Format::V7 {
@@ -158,8 +163,8 @@ pub fn check_copy(format: Format, value: &[u8]) -> Outcome {
     for entry in decode(value)?.1 {
         if entry.named(SYNONYMS).is_some() {
             require_finalized(format, "FT.SYNUPDATE")?;
-        } else if entry.parse().is_ok_and(|definition| definition.has_filter()) {
-            require_finalized(format, "FILTER in FT.CREATE")?;
+        } else if let Ok(definition) = entry.parse() {
+            check_options(format, &definition)?;
         }
     }
     Ok(())

@@ -87,9 +87,7 @@ fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     check_name(&stored)?;
     let definition = parsed.as_ref().map_err(|error| error.to_string())?;
     permit(ctx, args, definition, true)?;
-    if definition.has_filter() {
-        definitions::require_finalized(ctx.access.format(), "FILTER in FT.CREATE")?;
-    }
+    definitions::check_options(ctx.access.format(), definition)?;
     // The index would take the queries of an alias with its name.
     let hidden = resolve(&stored, db, name);
     hidden.iter().try_for_each(|index| permit_stored(ctx, args, index))?;
@@ -137,6 +135,7 @@ fn alter(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         }
         let definition = old.parse()?.with_fields(&args[4..]).map_err(|error| error.to_string())?;
         permit(ctx, args, &definition, true)?;
+        definitions::check_options(ctx.access.format(), &definition)?;
         if search.limits_writes()
             && search.memory().is_full()
             && !ctx.caller.session.origin.is_source()
