@@ -187,6 +187,7 @@ defmodule FerricStore.MixProject do
               "Change feed",
               "Search",
               "Time series",
+              "Vector sets",
               "Transactions and pipelines",
               "Locks and limits",
               "Scripts",

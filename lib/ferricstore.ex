@@ -230,7 +230,8 @@ defmodule FerricStore do
     Strings,
     Terms,
     TimeSeries,
-    Transactions
+    Transactions,
+    VectorSets
   }
 
   @doc """
@@ -323,6 +324,7 @@ defmodule FerricStore do
     SortedSets,
     Streams,
     TimeSeries,
+    VectorSets,
     Messages,
     Changes,
     Search,

@@ -42,7 +42,7 @@ defmodule FerricStore.Error do
     wrong_type: ["WRONGTYPE ", "ERR WRONGTYPE "],
     not_a_number: ["ERR value is not a", "ERR hash value is not a"],
     overflow: ["ERR increment or decrement would overflow", "ERR increment would produce NaN"],
-    no_such_key: ["ERR no such key", "ERR TSDB: the key does not exist"],
+    no_such_key: ["ERR no such key", "ERR key does not exist", "ERR TSDB: the key does not exist"],
     no_script: ["NOSCRIPT ", "ERR Function not found"],
     no_group: ["NOGROUP "],
     out_of_range: ["ERR index out of range"],

@@ -36,7 +36,14 @@ assert FerricStore.dbsize(store: Shop.Cache) in 1..110
 
 
 def time_series(network: Network, pages: dict[str, Page]) -> None:
-    [example] = pages["time-series"].section("From Elixir")
+    run_in_new_application(network, *pages["time-series"].section("From Elixir"))
+
+
+def vector_sets(network: Network, pages: dict[str, Page]) -> None:
+    run_in_new_application(network, *pages["vector-sets"].section("From Elixir"))
+
+
+def run_in_new_application(network: Network, example: Example) -> None:
     shell, project = new_application(network.add_machine())
     mix = project / "mix.exs"
     mix.write_text(mix.read_text().replace("deps: deps()", f"deps: deps() ++ ({DEPENDENCIES})"))

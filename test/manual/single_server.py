@@ -66,6 +66,18 @@ def time_series(network: Network, pages: dict[str, Page]) -> None:
         shell.run(*pages["time-series"].section(heading))
 
 
+def vector_sets(network: Network, pages: dict[str, Page]) -> None:
+    page = pages["vector-sets"]
+    queries = [*page.section("Find similar elements"), *page.section("Filter by attributes")]
+    server, shell = terminals(network)
+    server.serve()
+    shell.run(*page.section("Add vectors"), *queries)
+    server.interrupt()
+
+    server.serve()
+    shell.run(*queries)
+
+
 def troubleshooting(network: Network, pages: dict[str, Page]) -> None:
     server, shell = terminals(network)
     server.serve()

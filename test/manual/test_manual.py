@@ -11,7 +11,7 @@ import single_server
 from machines import CHECKOUT, Network
 from pages import Page
 
-GUIDES = ("embedding", "search", "time-series")
+GUIDES = ("embedding", "search", "time-series", "vector-sets")
 PAGES = ("getting-started/*.md", "operations/*.md", *(f"guides/{it}.md" for it in GUIDES))
 UNCHECKED_PAGES = {
     "deployment": "it needs Docker, Kubernetes and systemd; see the steps images and package",
@@ -23,6 +23,7 @@ SCENARIOS = (
     getting_started.elixir,
     embedding.guide,
     embedding.time_series,
+    embedding.vector_sets,
     single_server.backup,
     single_server.some_keys,
     single_server.damage,
@@ -30,6 +31,7 @@ SCENARIOS = (
     single_server.trial_restore,
     single_server.search,
     single_server.time_series,
+    single_server.vector_sets,
     single_server.security,
     single_server.troubleshooting,
     cluster.runbook,

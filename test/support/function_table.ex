@@ -56,7 +56,8 @@ defmodule FerricStore.Test.FunctionTable do
       ~w(TOPK.RESERVE top 3),
       ~w(TOPK.ADD top a),
       ~w(TDIGEST.CREATE digest),
-      ~w(TDIGEST.ADD digest 1 2 3)
+      ~w(TDIGEST.ADD digest 1 2 3),
+      ~w(VADD vectors VALUES 2 1 0 a SETATTR {})
     ]
   end
 
@@ -241,7 +242,17 @@ defmodule FerricStore.Test.FunctionTable do
       ts_read: ["series", 0],
       ts_info: ["series"],
       ts_queryindex: ["room=hall"],
-      ts_querylabels: ["room=hall"]
+      ts_querylabels: ["room=hall"],
+      vsim: ["vectors", [1, 1]],
+      vismember: ["vectors", "a"],
+      vcard: ["vectors"],
+      vdim: ["vectors"],
+      vemb: ["vectors", "a"],
+      vgetattr: ["vectors", "a"],
+      vrange: ["vectors", "-", "+"],
+      vrandmember: ["vectors", 1],
+      vlinks: ["vectors", "a"],
+      vinfo: ["vectors"]
     ]
   end
 
@@ -380,7 +391,10 @@ defmodule FerricStore.Test.FunctionTable do
       ts_decrby: ["counter", 1, [timestamp: 25]],
       ts_del: ["series", 0, 5],
       ts_createrule: ["series", "{series}:spare", :max, 10],
-      ts_deleterule: ["series", "{series}:sums"]
+      ts_deleterule: ["series", "{series}:sums"],
+      vadd: ["vectors", [0, 1], "b"],
+      vrem: ["vectors", "a"],
+      vsetattr: ["vectors", "a", "[]"]
     ]
   end
 end
