@@ -108,6 +108,7 @@ export const TYPES = {
     },
   },
   "TSDB-TYPE": { label: "time series" },
+  vectorset: { label: "vector set", length: "VCARD" },
   "MBbloom--": summed("Bloom filter", ["BF.INFO"]),
   MBbloomCF: summed("cuckoo filter", ["CF.INFO"]),
   "CMSk-TYPE": summed("count-min sketch", ["CMS.INFO"]),

@@ -26,6 +26,7 @@ const VALUES = [
   ["CMS.INITBYDIM shop:views 20 4", "depth"],
   ["TOPK.RESERVE shop:bestsellers 3\nTOPK.ADD shop:bestsellers teapot", "teapot"],
   ["TS.ADD shop:visitors 1000 17 LABELS door north", "north"],
+  ["VADD shop:products VALUES 2 1 0 kettle", "kettle"],
   ["TDIGEST.CREATE shop:delivery-times", "Compression"],
 ];
 
@@ -553,6 +554,57 @@ test("timestamps that are no dates, and extreme values, do not break the chart",
     await shows(card("Value"), "Samples in this period: 3");
     assert.equal((await drawnHeight()) > 0, key !== "missing", key);
   }
+});
+
+test("a vector set lists its elements in pages, and the nearest neighbors of one", async () => {
+  // Points on an arc, so that the neighbors of each are those with the nearest numbers.
+  const add = "redis.call('VADD', KEYS[1], 'VALUES', 2, math.cos(n / 50), math.sin(n / 50), 'p' .. n, 'NOQUANT'";
+  const fill = `for n = 100, 249 do ${add}, 'SETATTR', cjson.encode({n = n})) end`;
+  await open("arc", `EVAL "${fill}" 1 arc`, `VADD arc VALUES 2 1 0.5 "\\xff${MARKUP}" NOQUANT SETATTR "${MARKUP}"`);
+  await shows(row("p199"), '{"n":199}');
+  assert.equal(await fact("Length").innerText(), "151");
+  assert.equal(await fact("Dimensions").innerText(), "2");
+  assert.equal(await fact("Quantization").innerText(), "none");
+  assert.equal(await row("p200").count(), 0);
+  await press("Load more", card("Value"));
+  await shows(row("\\xff"), "<img src=x");
+
+  await page.getByLabel("Element begins with").fill("p10");
+  await press("Find", card("Value"));
+  await row("p110").waitFor({ state: "detached" });
+  assert.equal(await row(/p10\d/).count(), 10);
+
+  const neighbors = card("Neighbors").locator("tbody tr");
+  const names = () => neighbors.locator("td:first-child").allInnerTexts();
+  await press("Neighbors", row("p100"));
+  await shows(card("Neighbors"), "Vector: -0.416, 0.909");
+  assert.deepEqual(
+    await names(),
+    Array.from({ length: 10 }, (_, at) => `p${101 + at}`),
+  );
+  assert.match(await neighbors.last().innerText(), /0\.9900\s+\{"n":110\}/);
+  for (const [name, width] of Object.entries({ narrow: 375, wide: 1280 })) {
+    await page.setViewportSize({ width, height: 860 });
+    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), name);
+    await screenshot(`vectors-${name}`);
+  }
+
+  await card("Neighbors").getByLabel("Filter").fill(".n >");
+  await press("Apply");
+  await shows(card("Neighbors"), "syntax error");
+  await card("Neighbors").getByLabel("Filter").fill(".n % 50 == 0");
+  await press("Apply");
+  await shows(card("Neighbors"), "p150");
+  assert.deepEqual(await names(), ["p150", "p200"]);
+  await press("Neighbors", neighbors.last());
+  await shows(card("Neighbors"), "p100");
+  assert.deepEqual(await names(), ["p150", "p100"]);
+
+  cli("VREM arc p200");
+  await press("Refresh", card("Value"));
+  await shows(card("Neighbors"), "element not found");
+  await press("Close", card("Neighbors"));
+  await card("Neighbors").waitFor({ state: "detached" });
 });
 
 async function downloaded() {

@@ -40,6 +40,18 @@ defmodule FerricStore.DashboardTest do
     assert {403, _, _} = run(port, ~w(TS.ADD load 2000 3))
   end
 
+  test "the route for reading queries a vector set, but changes no element" do
+    store = start_store(data_dir: :memory)
+    port = start_http(store, dashboard: true)
+    FerricStore.vadd("films", [1, 0], "a", store: store)
+
+    for words <- [~w(VINFO films), ~w(VRANGE films - +), ~w(VSIM films ELE a)],
+        do: assert({200, ~S([{"result":) <> _, _} = run(port, words))
+
+    for words <- [~w(VADD films VALUES 2 0 1 a), ~w(VREM films a), ~w(VSETATTR films a x)],
+        do: assert({403, _, _} = run(port, words))
+  end
+
   test "the figures can hold a history's tag, which is any unsigned 64-bit number" do
     assert FerricStore.REST.JSON.encode([-1, 2 ** 64 - 1]) == "[-1,18446744073709551615]"
   end

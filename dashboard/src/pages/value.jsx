@@ -7,9 +7,11 @@ import { Document } from "../parts/document.jsx";
 import { Elements } from "../parts/elements.jsx";
 import { KeyActions } from "../parts/key-actions.jsx";
 import { Series } from "../parts/series.jsx";
+import { VectorSet } from "../parts/vector-set.jsx";
 import { TYPES } from "../types.js";
 
 const AUTO_REFRESH_MS = 2000;
+const VIEWERS = { "TSDB-TYPE": Series, vectorset: VectorSet };
 
 /** What a key holds. It is loaded again after each change, and whenever `version` changes. */
 export function Value(props) {
@@ -31,7 +33,7 @@ function Loaded({ db, name, version, view, setView, onChanged, onMoved }) {
   useEffect(() => {
     box.current.scrollIntoView({ block: "nearest" });
   }, []);
-  const Content = data?.type === "TSDB-TYPE" ? Series : TYPES[data?.type]?.read ? Elements : Document;
+  const Content = VIEWERS[data?.type] ?? (TYPES[data?.type]?.read ? Elements : Document);
   return (
     <section class="card value" aria-label="Value" ref={box}>
       <div class="title">
