@@ -119,8 +119,8 @@ class VectorSets(System):
         self.wait_until_indexed(len(vectors))
 
     def is_indexed(self, client, count):
-        info = fields(client("VINFO", "v"))
-        return info["size"] == count and not info.get("graph-backlog")
+        """Both servers link a vector before they reply."""
+        return client("VCARD", "v") == count
 
     def put(self, vectors):
         options = ("M", 16, "EF", 200)
