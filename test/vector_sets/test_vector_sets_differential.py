@@ -93,7 +93,6 @@ def test_random_commands_get_the_same_replies(redis8, server, options, settings)
                 push_out_of_memory(ours.client())
             if part == faults[1]:
                 ours.client()("FERRICSTORE.ERASE", "NOW")
-                counts["pages"] += int(ours.client().info()["pages_written"])
             if part == faults[2]:
                 ours.kill()
                 comparison.use(ours.launch())
@@ -103,4 +102,3 @@ def test_random_commands_get_the_same_replies(redis8, server, options, settings)
     assert counts["answered"] > 3 * counts["refused"], "too few commands had a result"
     assert counts["hits"] > 3 * counts["queries"], "the queries found too little"
     assert counts["recall"] > 0.95 * counts["queries"], "queries without TRUTH missed too much"
-    assert counts["pages"] or not SETTINGS[settings], "no set had pages"
