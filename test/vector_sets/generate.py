@@ -5,6 +5,7 @@ They avoid these faults of Redis. The code refers to them by name.
 empty-attributes  `VADD ... SETATTR ''` gives a new element empty attributes instead of none.
 uncounted         `VADD ... CAS SETATTR` does not count a new element's attributes. While the count
                   is 0, a dump has no attributes.
+unreplicated      A VADD that replaces an element is not sent to replicas.
 no-copy           COPY refuses a vector set.
 zero-count        `VRANDMEMBER key 0` does not check the key's type.
 """
@@ -60,13 +61,15 @@ class Generator(Draws):
         super().__init__(seed)
         self.reference, self.tags, self.tag = reference, tags, tags[0]
         self.keys = [f"{tag}{number}" for tag in tags for number in range(KEYS_PER_TAG)]
+        # For a Redis that has a replica. Avoids: unreplicated.
+        self.only_new_names = False
 
     def step(self) -> list[Command]:
         self.tag = self.pick(*self.tags)
         weights = {
             self.add: 20,
             self.add_many: 3,
-            self.add_without_attributes: 1,
+            self.add_without_attributes: 0 if self.only_new_names else 1,
             self.remove: 6,
             self.remove_many: 1,
             self.set_attributes: 5,
@@ -150,6 +153,8 @@ class Generator(Draws):
         )
 
     def vadd(self, key: str, form: Format, vector: list, name: bytes, *options: list) -> Command:
+        if self.only_new_names:
+            name += b"-%x" % self.random.getrandbits(64)
         reduce = ["REDUCE", form.reduced] if form.reduced else []
         quantization = self.maybe(0.3 if form.quantization == "Q8" else 1, form.quantization)
         links = self.maybe(0.3 if form.links == 16 else 1, "M", form.links)

@@ -84,11 +84,13 @@ def test_dumps_are_restored_in_both_directions(compare, redis8, server):
 def test_a_live_migration_from_redis_and_back_ends_equal(compare, redis8, server, release):
     old, new = launch_all([redis8(*AT_ONCE), server(**SOURCE_FOR_REDIS_8)])
     comparison = compare(old)
+    comparison.generator.only_new_names = True
     follow(old, new, lambda: write(comparison, 20))
     write(comparison)
     pauser = old.client()
     cut_over(pauser, new.client())
     verify(release, old, new)
+    comparison.generator.only_new_names = False
     continue_on(comparison, new)
 
     pauser.pipeline([("REPLICAOF", HOST, new.port), ("CLIENT", "UNPAUSE")])
