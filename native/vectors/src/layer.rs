@@ -4,7 +4,6 @@
 //! The crate's interface is asynchronous, for graphs on disk. Nothing here waits, so each of its
 //! futures completes when it is first polled, and no runtime is needed.
 
-use std::hint::black_box;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
@@ -36,13 +35,15 @@ pub const COMPARISONS_PER_WIDTH: usize = 16;
 /// A search cannot be interrupted, so a wider one should be replaced by exact comparison.
 pub const MAX_WIDTH: usize = 8192;
 
+/// The library reserves memory for the product of a search's width and the degree. This bounds it
+/// for [`Layer::link`], but not below the usual width.
+const MAX_LINKING_CELLS: usize = 1 << 20;
+const USUAL_LINKING_WIDTH: usize = 200;
+/// For a search, the degree is only that hint.
+const MAX_SEARCH_DEGREE: usize = 32;
+
 /// The width of a search on the upper layers.
 const DESCENT_WIDTH: usize = 4;
-
-const WORDS_PER_CACHE_LINE: usize = 16;
-
-/// Cache lines of a point that are requested ahead. The processor fetches the rest by itself.
-const PREFETCHED_LINES: usize = 8;
 
 /// The number of a node in its layer.
 pub type Node = u32;
@@ -60,6 +61,12 @@ pub fn max_links(degree: usize) -> usize {
 pub trait Nodes {
     /// `None` if the layer has no such node any more. Links to it are then ignored.
     fn point(&self, node: Node) -> Option<&[Word]>;
+
+    /// Whether [`Nodes::point`] has the node. It should not read the point.
+    fn contains(&self, node: Node) -> bool;
+
+    /// Requests the points of these nodes from memory, so that their cache misses overlap.
+    fn prefetch(&self, nodes: &[Node]);
 
     /// Appends the links of a node to `out`.
     fn links(&self, node: Node, out: &mut Vec<Node>);
@@ -80,6 +87,8 @@ pub struct Layer<'n> {
     pub format: PointFormat,
     /// The links that pruning leaves a node.
     pub degree: usize,
+    /// At least the number of its nodes. No operation reserves memory for more.
+    pub len: usize,
 }
 
 impl Layer<'_> {
@@ -91,9 +100,12 @@ impl Layer<'_> {
         let mut found: Vec<Neighbor<Node>> = Vec::with_capacity(width + 1);
         let (search, strategy) = (Knn::new_default(width)?, Route { start, skipped: None });
         let context = &DefaultContext;
-        self.with_index(width, |index| {
-            complete(index.search_with(search, &strategy, CopyIds, context, query, &mut found))
-        })?;
+        Layer { degree: self.degree.min(MAX_SEARCH_DEGREE), ..self }.with_index(
+            width,
+            |index| {
+                complete(index.search_with(search, &strategy, CopyIds, context, query, &mut found))
+            },
+        )?;
         Ok(found.iter().map(|neighbor| *neighbor.id()).collect())
     }
 
@@ -113,7 +125,9 @@ impl Layer<'_> {
         let point = self.nodes.point(node).ok_or_else(no_node)?;
         // Links to an earlier node with this number may lead to it already.
         let strategy = Route { start, skipped: Some(node) };
-        self.with_index(width.max(self.degree), |index| {
+        let degree = self.degree.min(self.len).max(1);
+        let max_width = (MAX_LINKING_CELLS / degree).max(USUAL_LINKING_WIDTH).min(self.len);
+        Layer { degree, ..self }.with_index(width.max(degree).min(max_width), |index| {
             complete(index.insert(&strategy, &DefaultContext, &node, point))
         })
     }
@@ -122,7 +136,7 @@ impl Layer<'_> {
     pub fn valid_links(self, node: Node, out: &mut Vec<Node>) {
         out.clear();
         self.nodes.links(node, out);
-        out.retain(|link| self.nodes.point(*link).is_some());
+        out.retain(|link| self.nodes.contains(*link));
     }
 
     /// `operation` must not let the index, or anything borrowed from it, reach another thread.
@@ -211,7 +225,7 @@ impl<'a> SearchStrategy<'a, Provider, &'a [Word]> for Route {
         _: &'a DefaultContext,
         query: &'a [Word],
     ) -> Result<Walk<'a>, Infallible> {
-        Ok(Walk { provider, query, route: *self, links: Vec::new(), unvisited: Vec::new() })
+        Ok(Walk { provider, query, route: *self, unvisited: Vec::new() })
     }
 }
 
@@ -253,9 +267,8 @@ struct Walk<'a> {
     provider: &'a Provider,
     query: &'a [Word],
     route: Route,
-    /// Buffers for one step.
-    links: Vec<Node>,
-    unvisited: Vec<(Node, &'a [Word])>,
+    /// A buffer for the links of one step.
+    unvisited: Vec<Node>,
 }
 
 impl Walk<'_> {
@@ -263,16 +276,6 @@ impl Walk<'_> {
         let distance = self.provider.0.format.distance(self.query, point);
         self.provider.0.nodes.compared(node, distance);
         distance
-    }
-
-    /// Reads a word of each cache line of the unvisited points, so that their misses overlap.
-    fn prefetch(&self) {
-        let mut bits = 0;
-        for (_, point) in &self.unvisited {
-            let lines = point.iter().step_by(WORDS_PER_CACHE_LINE);
-            lines.take(PREFETCHED_LINES).for_each(|word| bits ^= word);
-        }
-        black_box(bits);
     }
 }
 
@@ -301,14 +304,15 @@ impl SearchAccessor for Walk<'_> {
         F: FnMut(Node, f32) + Send,
     {
         let layer = self.provider.0.nodes;
-        self.links.clear();
-        nodes.for_each(|node| layer.links(node, &mut self.links));
-        self.links.retain(|link| Some(*link) != self.route.skipped && is_new.eval_mut(link));
         self.unvisited.clear();
-        let with_point = |link: &Node| Some((*link, layer.point(*link)?));
-        self.unvisited.extend(self.links.iter().filter_map(with_point));
-        self.prefetch();
-        self.unvisited.iter().for_each(|(node, point)| found(*node, self.compare(*node, point)));
+        nodes.for_each(|node| layer.links(node, &mut self.unvisited));
+        self.unvisited.retain(|link| Some(*link) != self.route.skipped && is_new.eval_mut(link));
+        layer.prefetch(&self.unvisited);
+        for node in &self.unvisited {
+            if let Some(point) = layer.point(*node) {
+                found(*node, self.compare(*node, point));
+            }
+        }
         Ok(())
     }
 }

@@ -1,11 +1,17 @@
 //! The nodes of one layer of a graph: their points and links.
 
+use std::hint::black_box;
 use std::io;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use ferric_vectors::{Layer, Node, Nodes, PointFormat, Word, max_links};
 
 use crate::blocks::{BlockReader, BlockWriter, ensure};
+
+const WORDS_PER_CACHE_LINE: usize = 16;
+
+/// Cache lines of a point that are requested ahead. The processor fetches the rest by itself.
+const PREFETCHED_LINES: usize = 8;
 
 pub(super) struct Storage {
     format: PointFormat,
@@ -24,7 +30,7 @@ impl Storage {
     }
 
     pub fn layer(&self) -> Layer<'_> {
-        Layer { nodes: self, format: self.format, degree: self.degree }
+        Layer { nodes: self, format: self.format, degree: self.degree, len: self.len() }
     }
 
     pub fn len(&self) -> usize {
@@ -77,6 +83,19 @@ impl Storage {
 impl Nodes for Storage {
     fn point(&self, node: Node) -> Option<&[Word]> {
         Some(self.point(node))
+    }
+
+    fn contains(&self, _: Node) -> bool {
+        true
+    }
+
+    fn prefetch(&self, nodes: &[Node]) {
+        let mut bits = 0;
+        for node in nodes {
+            let lines = self.point(*node).iter().step_by(WORDS_PER_CACHE_LINE);
+            lines.take(PREFETCHED_LINES).for_each(|word| bits ^= word);
+        }
+        black_box(bits);
     }
 
     fn links(&self, node: Node, out: &mut Vec<Node>) {

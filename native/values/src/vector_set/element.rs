@@ -3,6 +3,7 @@
 use std::borrow::Borrow;
 
 use bytemuck::{cast_slice, cast_slice_mut};
+use ferric_engine::prefetch;
 use ferric_vectors::{Node, Word};
 use triomphe::ThinArc;
 
@@ -79,6 +80,19 @@ impl Element {
     /// Its number in the graph.
     pub fn node(&self) -> Node {
         self.0.slice[self.header().point_words as usize]
+    }
+
+    /// Requests the beginning of a point of this length from memory, without waiting for it.
+    #[inline]
+    pub(super) fn prefetch(&self, point_words: usize) {
+        /// The processor fetches the rest by itself.
+        const MAX_BYTES: usize = 512;
+        /// What one call of `prefetch` covers.
+        const STEP_BYTES: usize = 128;
+        let bytes = 2 * size_of::<usize>() + size_of::<Header>() + point_words * size_of::<Word>();
+        for offset in (0..bytes.min(MAX_BYTES)).step_by(STEP_BYTES) {
+            prefetch(self.0.heap_ptr().wrapping_byte_add(offset));
+        }
     }
 
     /// Its point, with its node as the ordinal.

@@ -33,10 +33,22 @@ impl Nodes for Level<'_> {
         Some(self.draft.set.element_on(node, self.level)?.numbered_point())
     }
 
+    fn contains(&self, node: Node) -> bool {
+        if self.draft.absent == Some(node) {
+            return self.draft.point.is_some();
+        }
+        self.draft.set.element_on(node, self.level).is_some()
+    }
+
+    fn prefetch(&self, nodes: &[Node]) {
+        let (set, words) = (self.draft.set, self.draft.set.shape().format().words());
+        nodes.iter().filter_map(|node| set.element(*node)).for_each(|it| it.prefetch(words));
+    }
+
     fn links(&self, node: Node, out: &mut Vec<Node>) {
         let changed = self.draft.links.borrow();
         let changed = changed.get(&(node, self.level)).map(Vec::as_slice);
-        let links = changed.or_else(|| self.draft.set.stored_links(node).nth(self.level));
+        let links = changed.or_else(|| self.draft.set.links_on(node, self.level));
         out.extend_from_slice(links.unwrap_or_default());
     }
 
@@ -60,7 +72,8 @@ impl<'s> Draft<'s> {
 
     pub(super) fn with_layer<R>(&self, level: usize, use_layer: impl FnOnce(Layer<'_>) -> R) -> R {
         let (nodes, shape) = (&Level { draft: self, level }, self.set.shape());
-        use_layer(Layer { nodes, format: shape.format(), degree: shape.degree_at(level) })
+        let len = self.set.len() + 1;
+        use_layer(Layer { nodes, format: shape.format(), degree: shape.degree_at(level), len })
     }
 
     /// For each layer of `entry`, from the lowest, a node near `point`.

@@ -163,13 +163,13 @@ impl VectorSet {
 
     /// The elements that a node has links to on a layer.
     pub fn neighbors(&self, node: Node, level: usize) -> impl Iterator<Item = &Element> {
-        let links = self.stored_links(node).nth(level).unwrap_or_default();
+        let links = self.links_on(node, level).unwrap_or_default();
         links.iter().filter_map(move |link| self.element_on(*link, level))
     }
 
     /// Whether a node has a link to another on a layer.
     pub fn has_link(&self, node: Node, level: usize, target: Node) -> bool {
-        self.stored_links(node).nth(level).is_some_and(|links| links.contains(&target))
+        self.links_on(node, level).is_some_and(|links| links.contains(&target))
     }
 
     /// Passes its options and its elements to `mix`. Equal sets give the same bytes, whatever
@@ -238,10 +238,16 @@ impl VectorSet {
         self.links.get(node as usize).and_then(Option::as_ref).into_iter().flat_map(Links::layers)
     }
 
+    /// Those of one layer, if the node is in it.
+    #[inline]
+    fn links_on(&self, node: Node, level: usize) -> Option<&[Node]> {
+        self.links.get(node as usize)?.as_ref()?.layers().nth(level)
+    }
+
     /// The element of a node, if that is in this layer.
     #[inline]
     fn element_on(&self, node: Node, level: usize) -> Option<&Element> {
-        self.element(node).filter(|_| level == 0 || level < self.height(node))
+        self.element(node).filter(|_| level == 0 || self.links_on(node, level).is_some())
     }
 
     /// The node that the next new element gets.
@@ -307,7 +313,7 @@ impl VectorSet {
     }
 
     fn set_links(&mut self, node: Node, level: usize, links: &[Node]) -> Result<(), Malformed> {
-        let old = self.stored_links(node).nth(level).ok_or(Malformed)?.len();
+        let old = self.links_on(node, level).ok_or(Malformed)?.len();
         let layers = self.stored_links(node).enumerate();
         let new = Links::new(layers.map(|(at, old)| if at == level { links } else { old }));
         self.links[node as usize] = Some(new);
@@ -334,7 +340,7 @@ impl VectorSet {
             }
             Step::Remove { name } => self.remove(name)?,
             Step::Relink { node, level, removed_positions, added_nodes } => {
-                let mut rest = self.stored_links(node).nth(level.into()).ok_or(Malformed)?;
+                let mut rest = self.links_on(node, level.into()).ok_or(Malformed)?;
                 let mut links = Vec::with_capacity(rest.len() + added_nodes.len());
                 let mut passed = 0;
                 Reader::read_all(removed_positions, |reader| {

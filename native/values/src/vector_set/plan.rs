@@ -9,7 +9,7 @@ use super::{Element, MAX_HEIGHT, Vector, VectorSet};
 use crate::wire::put_number;
 
 /// The width of the search that finds the links to a removed node, and their replacements.
-const REPAIR_WIDTH: usize = 64;
+const REPAIR_WIDTH: usize = 48;
 
 /// An element to add, or a new vector for one.
 pub struct Addition<'a> {
@@ -141,7 +141,7 @@ impl<'s> Plan<'s> {
         let set = self.draft.set;
         let (mut removed, mut added, mut old) = (Vec::new(), Vec::new(), Vec::new());
         for ((node, level), mut new) in self.draft.links.into_inner() {
-            let stored = set.stored_links(node).nth(level).unwrap_or_default();
+            let stored = set.links_on(node, level).unwrap_or_default();
             removed.clear();
             added.clear();
             // Most nodes have only gained a link.
@@ -207,8 +207,13 @@ impl<'g> Gap<'g> {
         }
         for target in targets {
             let has_space = |node: &Node| {
-                layer.valid_links(*node, &mut links);
-                links.len() < max_links(layer.degree) && !links.contains(&target)
+                links.clear();
+                layer.nodes.links(*node, &mut links);
+                if links.contains(&target) {
+                    return false;
+                }
+                links.retain(|link| layer.nodes.contains(*link));
+                links.len() < max_links(layer.degree)
             };
             if let Some(node) = self.detours(target).find(has_space) {
                 links.push(target);

@@ -129,16 +129,19 @@ impl<'s, E> Selection<'s, '_, E> {
                 compared.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
                 compared.into_iter().map(|(_, node)| node).collect()
             });
+            let is_exact_affordable = candidates.len() * WIDENING >= set.len();
             for element in candidates.into_iter().filter_map(|node| set.element(node)) {
                 self.offer(element)?;
             }
             let reach = self.hit(last).distance;
             if query.filter.is_none()
-                || width >= query.max_filter_width
                 || f64::from(reach) > query.max_distance
                 || self.farthest().is_some_and(|farthest| farthest.distance <= reach)
             {
                 return Ok(true);
+            }
+            if width >= query.max_filter_width {
+                return Ok(self.farthest().is_some() || !is_exact_affordable);
             }
             self.best.clear();
             width = (width * WIDENING).min(query.max_filter_width);
@@ -160,6 +163,7 @@ impl VectorSet {
         let mut selection = Selection { set: self, query, spend, best: BinaryHeap::new() };
         let width = query.width.map(|width| width.max(query.count).max(1));
         if !width.map_or(Ok(false), |width| selection.search_graph(width))? {
+            selection.best.clear();
             (selection.spend)(self.len() * self.shape.comparison_work())?;
             for element in (0..self.len()).filter_map(|position| self.at(position)) {
                 selection.offer(element)?;

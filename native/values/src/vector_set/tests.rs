@@ -146,6 +146,18 @@ fn an_image_is_decoded_in_parts_and_no_changed_byte_causes_a_panic() {
 }
 
 #[test]
+fn a_large_degree_costs_a_small_set_nothing() {
+    let rng = &mut Rng::with_seed(1);
+    let mut set = empty(Precision::Byte, 4096);
+    let counted = allocation_counter::measure(|| {
+        (0..3).for_each(|n| drop(add(&mut set, &n.to_string(), &random_vector(rng))));
+        remove(&mut set, "1");
+    });
+    assert!(counted.bytes_max < 256 << 10, "{counted:?}");
+    assert_eq!(set.neighbors(0, 0).map(Element::name).collect::<Vec<_>>(), [b"2"]);
+}
+
+#[test]
 fn adding_the_same_vector_again_changes_nothing() {
     let mut set = empty(Precision::Byte, 4);
     assert!(!add(&mut set, "a", &[1.0; DIMENSIONS]).is_empty());
@@ -200,4 +212,8 @@ fn a_selective_filter_widens_the_search() {
     let filter = Filter::parse(b".n % 10 == 0").unwrap();
     let recall = recall(&set, Some(&filter), rng);
     assert!(recall > 0.95, "{recall}");
+    let rare = Filter::parse(b".n < 10").unwrap();
+    let mut small = set.clone();
+    (1400..4000).for_each(|n| drop(remove(&mut small, &n.to_string())));
+    assert_eq!(nearest(&small, &random_vector(rng), Some(80), Some(&rare)).0.len(), 10);
 }
