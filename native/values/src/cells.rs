@@ -273,6 +273,21 @@ impl<'c, const W: usize> Draft<'c, W> {
         }
     }
 
+    /// The cells of a chunk that are not zero. A chunk that was never written costs nothing.
+    pub fn used_cells(&self, chunk: usize) -> Vec<usize> {
+        let cells = chunk * CHUNK / W..(chunk + 1) * CHUNK / W;
+        let mut used: Vec<usize> = self.changed.range(cells.clone()).map(|it| *it.0).collect();
+        let bytes = self.base.chunk(chunk);
+        if bytes.as_ptr() != ZEROS.as_ptr() {
+            let stored = cells.zip(bytes.as_chunks::<W>().0);
+            used.extend(stored.filter(|(_, value)| **value != [0; W]).map(|(cell, _)| cell));
+        }
+        used.sort_unstable();
+        used.dedup();
+        used.retain(|cell| self.get(*cell) != [0; W]);
+        used
+    }
+
     /// Appends the changes for [`Cells::apply`].
     pub fn put(&self, out: &mut Vec<u8>) {
         put_number(out, self.changed.len() as u64);

@@ -3,7 +3,7 @@
 use smallvec::SmallVec;
 
 use super::{COUNTS, Fingerprint, GROW, Parts, SET, SHRINK, Shape, bucket, other_home};
-use crate::cells::{self, Draft};
+use crate::cells::{self, CHUNK, Draft};
 use crate::wire::put_number;
 
 /// The result of inserting an item.
@@ -170,20 +170,19 @@ impl<'c> Edit<'c> {
     fn empty(&mut self, source: usize) -> bool {
         let size = usize::from(self.shape.bucket_size);
         let mut emptied = true;
-        for at in 0..self.layers[source].buckets as usize * size {
-            let [print] = self.layers[source].draft.get(at);
-            if print == 0 {
-                continue;
-            }
-            let home = (at / size) as u64;
-            let homes = [home, other_home(print, home)];
-            let free = (0..source).find_map(|layer| Some((layer, self.find(layer, homes, 0)?)));
-            match free {
-                Some((layer, place)) => {
-                    self.layers[layer].draft.set(place, [print]);
-                    self.layers[source].draft.set(at, [0]);
+        for chunk in 0..(self.layers[source].buckets as usize * size).div_ceil(CHUNK) {
+            for at in self.layers[source].draft.used_cells(chunk) {
+                let [print] = self.layers[source].draft.get(at);
+                let home = (at / size) as u64;
+                let homes = [home, other_home(print, home)];
+                let free = (0..source).find_map(|layer| Some((layer, self.find(layer, homes, 0)?)));
+                match free {
+                    Some((layer, place)) => {
+                        self.layers[layer].draft.set(place, [print]);
+                        self.layers[source].draft.set(at, [0]);
+                    }
+                    None => emptied = false,
                 }
-                None => emptied = false,
             }
         }
         emptied
