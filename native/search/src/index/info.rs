@@ -176,9 +176,7 @@ fn attribute(field: &Field, protocol: Protocol) -> Item<'_> {
                 ]),
                 None => (),
             }
-            if options.is_compressed {
-                pairs.push(("compression", Item::name("SQ8")));
-            }
+            pairs.extend(options.compression.map(|name| ("compression", Item::name(name))));
         }
     }
     let flags = [

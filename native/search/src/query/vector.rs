@@ -48,6 +48,11 @@ impl Parser<'_> {
                 }
                 // The filter is applied during the search of the graph, so there are no batches.
                 "BATCH_SIZE" => _ = integer(&value, "BATCH_SIZE", 1..=usize::MAX)?,
+                // They tune the buffers of Redis's own search of `SVS-VAMANA`.
+                "SEARCH_BUFFER_CAPACITY" => {
+                    integer(&value, "SEARCH_BUFFER_CAPACITY", 1..=usize::MAX)?;
+                }
+                "USE_SEARCH_HISTORY" if ["ON", "OFF", "AUTO"].contains(&&*keyword(&value)) => (),
                 // It permits a group to return fewer neighbors. Here each returns all.
                 "SHARD_K_RATIO" => {
                     if !parse_f64(&value).is_some_and(|ratio| ratio > 0.0 && ratio <= 1.0) {

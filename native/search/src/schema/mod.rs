@@ -205,8 +205,8 @@ impl Definition {
     /// An option of it that release 0.5.0 cannot parse.
     pub fn option_after_0_5(&self) -> Option<&'static str> {
         let of_field = |field: &Field| match field.kind {
-            FieldType::Vector(options) if options.is_vamana => Some("SVS-VAMANA in FT.CREATE"),
-            FieldType::Vector(options) if options.is_compressed => Some("COMPRESSION in FT.CREATE"),
+            FieldType::Vector(options) if options.is_vamana => Some("SVS-VAMANA"),
+            FieldType::Vector(options) if options.compression.is_some() => Some("COMPRESSION"),
             _ => None,
         };
         let filter = self.filter.is_some().then_some("FILTER in FT.CREATE");

@@ -17,8 +17,8 @@ pub(crate) struct VectorOptions {
     pub graph: Option<GraphOptions>,
     /// The graph was asked for as `SVS-VAMANA`, which has other names for its options.
     pub is_vamana: bool,
-    /// `COMPRESSION`: the index has a byte for each element.
-    pub is_compressed: bool,
+    /// The name that `COMPRESSION` was given. With any, the index has a byte for each element.
+    pub compression: Option<&'static str>,
 }
 
 /// The parameters of HNSW.
@@ -34,7 +34,7 @@ pub(crate) struct GraphOptions {
 
 /// All stand for one byte per element. Redis Open Source also treats those of `SVS-VAMANA` so.
 const COMPRESSIONS: [&str; 7] =
-    ["SQ8", "LVQ8", "LVQ4", "LVQ4X4", "LVQ4X8", "LEANVEC4X8", "LEANVEC8X8"];
+    ["SQ8", "LVQ8", "LVQ4", "LVQ4x4", "LVQ4x8", "LeanVec4x8", "LeanVec8x8"];
 
 impl VectorOptions {
     /// The name of its algorithm.
@@ -60,7 +60,7 @@ impl VectorOptions {
             _ => return Err(unsupported("Vector algorithm", algorithm)),
         };
         let is_vamana = keyword(algorithm) == "SVS-VAMANA";
-        let mut is_compressed = false;
+        let mut compression = None;
         let (mut element, mut dimensions, mut metric) = (None, None, None);
         let mut options = Arguments::new(arguments.list("VECTOR", MAX_LIST_ITEMS)?);
         while let Some(option) = options.next() {
@@ -73,10 +73,9 @@ impl VectorOptions {
                 ("INITIAL_CAP" | "BLOCK_SIZE", _) => _ = options.integer(&name, 0..=usize::MAX)?,
                 ("COMPRESSION", _) => {
                     let method = options.value(&name)?;
-                    is_compressed = COMPRESSIONS.contains(&keyword(method).as_str());
-                    if !is_compressed {
-                        return Err(unsupported("Compression", method));
-                    }
+                    let known =
+                        COMPRESSIONS.iter().find(|it| method.eq_ignore_ascii_case(it.as_bytes()));
+                    compression = Some(*known.ok_or_else(|| unsupported("Compression", method))?);
                 }
                 // Each vector has a scale of its own, so none has to wait for training.
                 ("TRAINING_THRESHOLD", _) if is_vamana => {
@@ -115,7 +114,7 @@ impl VectorOptions {
             metric: metric.ok_or_else(|| missing("DISTANCE_METRIC"))?,
             graph,
             is_vamana,
-            is_compressed,
+            compression,
         })
     }
 }

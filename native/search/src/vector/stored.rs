@@ -15,14 +15,14 @@ pub(super) type Stored = Arc<[Word]>;
 
 /// The length of one stored vector.
 pub(super) fn words(options: &VectorOptions) -> usize {
-    match options.is_compressed {
+    match options.compression.is_some() {
         true => 1 + options.dimensions.div_ceil(size_of::<Word>()),
         false => options.dimensions,
     }
 }
 
 pub(super) fn encode(options: &VectorOptions, vectors: &[f32]) -> Stored {
-    if !options.is_compressed {
+    if options.compression.is_none() {
         return cast_slice(vectors).into();
     }
     let mut stored = vec![0; vectors.len() / options.dimensions * words(options)];
@@ -42,7 +42,7 @@ pub(super) fn encode(options: &VectorOptions, vectors: &[f32]) -> Stored {
 
 /// The elements of one stored vector.
 pub(super) fn decode<'v>(options: &VectorOptions, vector: &'v [Word]) -> Cow<'v, [f32]> {
-    match vector.split_first().filter(|_| options.is_compressed) {
+    match vector.split_first().filter(|_| options.compression.is_some()) {
         Some((step, bytes)) => {
             let bytes = &cast_slice::<_, i8>(bytes)[..options.dimensions];
             bytes.iter().map(|byte| f32::from(*byte) * f32::from_bits(*step)).collect()

@@ -108,7 +108,7 @@ fn a_compressed_field_is_smaller_and_keeps_its_recall_also_after_loading() {
         graphs.fixture.reload();
         let recall = graphs.recall("*=>[KNN 10 @F $q]", "SEARCH_WINDOW_SIZE 16");
         assert!(recall >= 0.95, "{metric}: {recall}");
-        let info = "graph_max_degree :12 construction_window_size :24 compression SQ8";
+        let info = "graph_max_degree :12 construction_window_size :24 compression LVQ8";
         assert_contains(&graphs.fixture.info(0), info);
         let plain = Graphs::new(metric, 6).fixture.saved().len();
         assert!(graphs.fixture.saved().len() < plain - DOCUMENTS * 8);
