@@ -43,8 +43,8 @@ standard output.
                            redis7.4   Redis 7.4
                            redis8     Redis 8
                            valkey     Valkey 9
-    --modules            the target has RedisJSON and RedisBloom, as Redis Stack and the official
-                         packages of Redis 8 do, or valkey-json
+    --modules            the target has RedisJSON, RedisBloom and RedisTimeSeries, as Redis Stack
+                         and the official packages of Redis 8 do, or valkey-json
     --skip-unsupported   leave out what the target cannot hold, and list it, instead of failing
     --progress           show progress on the standard error even if it is not a terminal
 

@@ -86,7 +86,8 @@ impl Codec for ValueCodec {
         }
         match meta.kind == Kind::String as u8 {
             true => string::is_object(meta.flags, len),
-            false => len > MAX_PACKED,
+            // Only deltas spare a replica the matrix of a short set with `REDUCE`.
+            false => len > MAX_PACKED || meta.kind == Kind::VectorSet as u8,
         }
     }
 

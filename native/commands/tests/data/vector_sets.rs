@@ -23,7 +23,7 @@ fn filled(count: u32) -> Store {
 
 fn dump(store: &mut Store, key: &str) -> Vec<u8> {
     let reply = store.call(&[b"DUMP", key.as_bytes()]);
-    let start = reply.iter().position(|byte| *byte == b'\n').unwrap() + 1;
+    let start = reply.iter().position(|byte| *byte == b'\n').expect("a length") + 1;
     reply[start..reply.len() - 2].to_vec()
 }
 
@@ -80,6 +80,13 @@ fn a_write_has_to_repeat_the_options_of_its_set() {
             ("VCARD r", ":1"),
         ],
     );
+}
+
+#[test]
+fn an_empty_name_is_drawn_as_often_as_asked() {
+    let mut store = Store::new();
+    store.call(&[b"VADD", b"v", b"VALUES", b"1", b"1", b""]);
+    assert_eq!(store.call(&[b"VRANDMEMBER", b"v", b"-2"]), b"*2\r\n$0\r\n\r\n$0\r\n\r\n");
 }
 
 #[test]

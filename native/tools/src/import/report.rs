@@ -147,7 +147,10 @@ impl Report {
         let mut counted: Vec<_> =
             counted.map(|((_, name), count)| format!("{count} {name}")).collect();
         if self.module_values > 0 {
-            counted.push(format!("{} documents, filters and sketches", self.module_values));
+            counted.push(format!(
+                "{} documents, filters, sketches and other values of modules",
+                self.module_values
+            ));
         }
         if !counted.is_empty() {
             line(&mut out, &format!("    {}", counted.join(", ")));

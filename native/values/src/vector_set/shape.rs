@@ -56,7 +56,7 @@ impl Projection {
         if let Some(matrix) = &self.matrix {
             return out.extend_from_slice(&matrix[row * width..][..width]);
         }
-        let scale = 1.0 / (width as f32).sqrt();
+        let scale = (width as f64).sqrt().recip() as f32;
         let is_positive = |column: usize| (row & column).count_ones().is_multiple_of(2);
         out.extend((0..width).map(|column| if is_positive(column) { scale } else { -scale }));
     }

@@ -118,7 +118,7 @@ impl fmt::Display for Loss {
             Loss::Value(Kind::TopK) => "Top-K sketches",
             Loss::Value(Kind::TDigest) => "t-digests",
             Loss::Value(Kind::TimeSeries) => "time series",
-            Loss::Value(Kind::VectorSet) => "vector sets",
+            Loss::Value(Kind::VectorSet) => "vector sets, which need the target redis8",
             Loss::NotANumber => "time series with NaN, or with rules that count it",
             Loss::Value(kind) => kind.name(),
             Loss::FieldExpiry => "expiry times of hash fields",

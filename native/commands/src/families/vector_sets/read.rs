@@ -178,6 +178,11 @@ pub(super) fn random_members(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outco
         [count] => Some(Count::parse(count)?),
         _ => return Err(wrong_arity("VRANDMEMBER")),
     };
+    // Redis does not look at the key then.
+    if count == Some(Count::Distinct(0)) {
+        ctx.reply.array(0);
+        return Ok(());
+    }
     let rng = &mut SampleRng::new(ctx.seed);
     view(ctx, args[1], |set, reply, meter| {
         let size = count.map(|count| count.of(set.map_or(0, VectorSet::len)));
@@ -190,10 +195,11 @@ pub(super) fn random_members(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outco
         let Some(set) = set else { return Ok(()) };
         let mut outcome = Ok(());
         sample(&set, count.unwrap_or(Count::Repeated(1)), rng, |element| {
+            let start = reply.len();
             if outcome.is_ok() {
                 outcome = meter.bulk(reply, element.name());
             }
-            element.name().len()
+            reply.len().saturating_sub(start)
         })?;
         outcome
     })

@@ -104,26 +104,44 @@ fn in_number(byte: u8) -> bool {
     matches!(byte, b'0'..=b'9' | b'-' | b'+' | b'.' | b'e' | b'E')
 }
 
-/// Redis knows only `\n`, `\r` and `\t`. Any other escape stands for the byte after the backslash,
-/// so `\u00e9` is `u00e9`.
+/// As in Redis, an escape other than `\n`, `\r` and `\t` stands for the byte after the backslash.
+/// Unlike there, `\uXXXX` is decoded, because Python writes every letter beyond ASCII so.
 fn decode(raw: &[u8]) -> Cow<'_, [u8]> {
     if !raw.contains(&b'\\') {
         return Cow::Borrowed(raw);
     }
     let mut decoded = Vec::with_capacity(raw.len());
-    let mut bytes = raw.iter().copied();
-    while let Some(byte) = bytes.next() {
-        decoded.extend(match byte {
-            b'\\' => bytes.next().map(|escaped| match escaped {
-                b'n' => b'\n',
-                b'r' => b'\r',
-                b't' => b'\t',
-                other => other,
-            }),
-            _ => Some(byte),
-        });
+    let mut rest = raw;
+    while !rest.is_empty() {
+        if let Some((letter, after)) = unicode_escape(rest) {
+            decoded.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
+            rest = after;
+            continue;
+        }
+        let (byte, len) = match rest {
+            [b'\\', b'n', ..] => (b'\n', 2),
+            [b'\\', b'r', ..] => (b'\r', 2),
+            [b'\\', b't', ..] => (b'\t', 2),
+            [b'\\', other, ..] => (*other, 2),
+            _ => (rest[0], 1),
+        };
+        decoded.push(byte);
+        rest = &rest[len..];
     }
     Cow::Owned(decoded)
+}
+
+/// The character of a `\uXXXX` at the front, or of a surrogate pair of them, and what follows.
+fn unicode_escape(text: &[u8]) -> Option<(char, &[u8])> {
+    const UNIT_BYTES: usize = 6;
+    let unit = |text: &[u8]| {
+        let digits = text.strip_prefix(b"\\u")?.get(..4)?;
+        digits
+            .iter()
+            .try_fold(0, |unit, digit| Some(unit << 4 | char::from(*digit).to_digit(16)? as u16))
+    };
+    let letter = char::decode_utf16(text.chunks(UNIT_BYTES).map_while(unit)).next()?.ok()?;
+    Some((letter, &text[letter.len_utf16() * UNIT_BYTES..]))
 }
 
 fn skip_value(text: &[u8]) -> Option<&[u8]> {

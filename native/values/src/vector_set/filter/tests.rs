@@ -125,7 +125,7 @@ fn attributes_are_read_only_up_to_the_field() {
 
 #[test]
 fn escapes_are_decoded_in_attributes_but_not_in_filters() {
-    assert!(matches(".a == '\n\"u0061'", r#"{"a":"\n\"\u0061"}"#));
+    assert!(matches(".a == '\n\"ü😀u00'", r#"{"a":"\n\"\u00fc\ud83d\ude00\u00"}"#));
     assert!(!matches(r".a == '\n'", r#"{"a":"\n"}"#));
     assert!(matches(r#".a == "\"""#, r#"{"a":"\\\""}"#));
 }

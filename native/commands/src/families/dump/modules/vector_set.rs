@@ -71,7 +71,7 @@ fn write_header(out: &mut ModuleWriter<'_>, set: &VectorSet) {
     let shape = set.shape();
     let options = u64::from(precision_number(shape.precision)) | (shape.degree as u64) << 8;
     let flags = u64::from(shape.projection.is_some()) * HAS_PROJECTION
-        | u64::from(set.attribute_count() > 0) * HAS_ATTRIBUTES;
+        + u64::from(set.attribute_count() > 0) * HAS_ATTRIBUTES;
     out.unsigned([shape.dimensions as u64, set.len() as u64, options, flags]);
     let Some(projection) = &shape.projection else { return };
     out.unsigned([projection.input_dimensions as u64]);
@@ -116,8 +116,7 @@ pub(in crate::families::dump) fn write(writer: &mut Writer, set: &VectorSet) {
 
 fn read_projection(data: &mut Data<'_>, dimensions: usize) -> Result<Projection, Error> {
     let (input_dimensions, bytes) = (small::<usize>(data.unsigned()?)?, data.string()?);
-    let (cells, rest) = bytes.as_chunks();
-    let cells: Vec<f32> = cells.iter().copied().map(f32::from_le_bytes).collect();
+    let (cells, rest) = bytes.as_chunks::<{ size_of::<f32>() }>();
     let has_size = input_dimensions.checked_mul(dimensions) == Some(cells.len());
     if !has_size || cells.is_empty() || !rest.is_empty() {
         return Err(MALFORMED);
@@ -127,9 +126,10 @@ fn read_projection(data: &mut Data<'_>, dimensions: usize) -> Result<Projection,
     let is_standard = cells.chunks(input_dimensions).enumerate().all(|(row, cells)| {
         expected.clear();
         standard.append_row(row, &mut expected);
-        expected == cells
+        cast_slice::<_, u8>(&expected) == cells.as_flattened()
     });
-    Ok(Projection { matrix: (!is_standard).then(|| cells.into()), ..standard })
+    let matrix = || cells.iter().copied().map(f32::from_le_bytes).collect();
+    Ok(Projection { matrix: (!is_standard).then(matrix), ..standard })
 }
 
 /// The links of a node in one layer, by the payload's IDs.

@@ -663,7 +663,7 @@ fn a_replica_gets_the_vectors_that_clients_have_sent_and_no_links() {
     let mut store = source();
     let add = |n| format!("VADD v REDUCE 2 FP32 {n:012} element-{n} BIN M 5");
     store.write("CONFIG SET serve-replicas-target redis8");
-    (0..100).for_each(|n| store.write(&add(n)));
+    store.write(&add(3));
     let mut replica = Replica::synced(&store);
     store.write(&format!("{} EF 9 SETATTR x; VREM v element-3", add(100)));
     let changes = replica.changes(&mut store);

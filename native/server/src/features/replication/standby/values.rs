@@ -12,14 +12,16 @@ const MAX_TABLE_BYTES: usize = 1 << 20;
 
 /// Whether Redis's encoding would need a value with pages whole in memory, fill the gaps of a
 /// sparse string or a new filter, or lose the pending entries that a stream has trimmed, or the
-/// rules of a time series.
+/// rules of a time series. For a vector set, it would add the whole matrix of `REDUCE`.
 pub fn needs_stored_form(entry: Entry<'_>) -> bool {
     let flags = entry.object.map_or(entry.meta.flags, |it| it.image_flags(entry.meta.flags));
     match Kind::of(entry.meta.kind) {
         Some(Kind::String) => flags & string::SPARSE != 0,
         Some(Kind::Stream | Kind::TimeSeries) => true,
         // A message is held whole, whereas Redis's encoding of a full table is sent in parts.
-        Some(Kind::Bloom | Kind::Cuckoo | Kind::CountMin) => entry.image_len() <= MAX_TABLE_BYTES,
+        Some(Kind::Bloom | Kind::Cuckoo | Kind::CountMin | Kind::VectorSet) => {
+            entry.image_len() <= MAX_TABLE_BYTES
+        }
         _ => registry::is_paged(entry.meta),
     }
 }
