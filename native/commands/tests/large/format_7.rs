@@ -1,4 +1,4 @@
-//! Time series in a stored log: a change of their images, pages or deltas must fail here.
+//! Time series and vector sets in stored logs: a change of their images, pages or deltas must fail here.
 
 use crate::meter;
 use crate::packed::unpack;
@@ -46,6 +46,29 @@ fn stored_time_series_are_read_and_continued() {
                 let words: Vec<&[u8]> = read.split(' ').map(str::as_bytes).collect();
                 assert!(stored.call(&words) == fresh.call(&words), "{read}");
             }
+        }
+    }
+}
+
+#[test]
+fn stored_vector_sets_are_read_and_continued() {
+    let _shared = meter::shared();
+    // A server that was killed after the commands below.
+    let mut stored = Store::over(unpack(include_bytes!("format-7-vectors.zst")));
+    let mut fresh = Store::new();
+    for (key, precision) in [("bytes", "Q8"), ("floats", "NOQUANT"), ("bits", "BIN")] {
+        let add = |n: i32| {
+            let vector = format!("{} {} {} 1", n * n % 23 - 9, n % 7 - 3, n % 11 - 5);
+            let name = n % 70;
+            format!("VADD {key} REDUCE 3 VALUES 4 {vector} e{name} {precision} M 4 SETATTR [{n}]")
+        };
+        (0..90).for_each(|n| drop(fresh.run(&add(n))));
+        fresh.run(&format!("VREM {key} e5"));
+        assert_eq!(stored.run(&format!("VCARD {key}")), ":69");
+        assert!(stored.run(&format!("VLINKS {key} e30")).contains(" e"));
+        let query = format!("VSIM {key} ELE e1 COUNT 99 WITHSCORES WITHATTRIBS");
+        for command in [query.clone(), add(100), query, format!("VEMB {key} e2")] {
+            assert_eq!(stored.run(&command), fresh.run(&command), "{command}");
         }
     }
 }
