@@ -132,6 +132,18 @@ fn a_payload_has_only_mutual_links_and_restores_an_equal_set() {
 }
 
 #[test]
+fn the_unused_range_in_a_payload_is_ignored() {
+    let mut store = Store::new();
+    store.run("VADD v VALUES 1 2 a NOQUANT");
+    let payload = dump(&mut store, "v");
+    // The last number has the norm in its 32 bits. It is followed by the end of the value.
+    let (head, norm) = payload[..payload.len() - 11].split_at(payload.len() - 16);
+    let with_range = [head, &[0x81, 1, 2, 3, 4], &norm[1..], &[0]].concat();
+    assert!(comparable(&payload).is_some());
+    assert!(comparable(&payload::seal_as(with_range, 12)) == comparable(&payload));
+}
+
+#[test]
 fn a_changed_payload_is_refused_or_can_be_used() {
     let mut store = Store::new();
     (0..4).for_each(|n| drop(store.run(&format!("VADD v REDUCE 2 VALUES 2 1 {n} {n} SETATTR 1"))));

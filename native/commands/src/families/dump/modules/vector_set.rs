@@ -14,8 +14,8 @@ use ferric_rdb::module::{Data, ModuleType};
 use ferric_runtime::random::HashMap;
 use ferric_runtime::watchdog;
 use ferric_values::vector_set::{
-    DEGREES, Element, MAX_HEIGHT, Node, PRECISIONS, Projection, Shape, VectorSet, max_links,
-    precision_number,
+    DEGREES, Element, MAX_HEIGHT, Node, PRECISIONS, Precision, Projection, Shape, VectorSet,
+    max_links, precision_number,
 };
 use ferric_values::{Collection, Kind};
 
@@ -171,6 +171,8 @@ fn read_node(
     }
     let numbers = number()?;
     let [norm, range] = [numbers as u32, (numbers >> 32) as u32].map(f32::from_bits);
+    // Only bytes have a range. For the others, Redis saves whatever its memory held.
+    let range = if set.shape().precision == Precision::Byte { range } else { 0.0 };
     let vector = set.shape().of_raw(&raw, norm, range).map_err(|_| MALFORMED)?;
     set.adopt(&name, vector.view(), &attributes, height).map_err(|_| MALFORMED)?;
     if left == 0 { Ok(id) } else { Err(MALFORMED) }
