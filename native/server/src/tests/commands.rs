@@ -357,7 +357,7 @@ fn a_server_without_a_cluster() {
 fn clients_find_the_modules_they_look_for() {
     let mut fixture = Fixture::new();
     let (list, hello) = (fixture.run("MODULE LIST"), fixture.run("HELLO"));
-    assert!(list.starts_with("*4\r\n*8\r\n$4\r\nname\r\n$2\r\nbf\r\n$3\r\nver\r\n:20600\r\n"));
+    assert!(list.starts_with("*5\r\n*8\r\n$4\r\nname\r\n$2\r\nbf\r\n$3\r\nver\r\n:20600\r\n"));
     assert!(hello.ends_with(&format!("$7\r\nmodules\r\n{list}")));
     let info = fixture.run("INFO modules");
     assert!(info.contains("module:name=ReJSON,ver=20600,"), "{info}");
