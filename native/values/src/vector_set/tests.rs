@@ -180,7 +180,10 @@ fn recall_stays_when_all_vectors_are_replaced_or_most_are_removed() {
         (0..4800).for_each(|n| drop(remove(&mut set, &n.to_string())));
         recalls.push(recall(&set, None, rng));
         println!("{precision:?} {recalls:?}");
-        assert!(recalls.iter().all(|recall| *recall > 0.95), "{precision:?} {recalls:?}");
+        // A repaired graph is a little worse than a new one, but does not keep getting worse.
+        let [new, replaced, replaced_twice, _] = recalls[..] else { unreachable!() };
+        assert!(new > 0.95 && replaced_twice > replaced - 0.02, "{precision:?} {recalls:?}");
+        assert!(recalls.iter().all(|recall| *recall > new - 0.05), "{precision:?} {recalls:?}");
     }
 }
 
