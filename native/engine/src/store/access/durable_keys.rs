@@ -106,7 +106,8 @@ impl Access<'_> {
     }
 
     /// Notes that the record at `address` has changed a key's metadata, or created or deleted it.
-    #[inline]
+    // Every `SET` calls it, and the call would cost 3 % of its instructions.
+    #[inline(always)]
     pub(super) fn note_listing(
         &self,
         space: &mut Space,
