@@ -144,7 +144,7 @@ impl<'s> Plan<'s> {
             let stored = set.links_on(node, level).unwrap_or_default();
             removed.clear();
             added.clear();
-            // Most nodes have only gained a link.
+            // The usual change is one appended link, which needs no sorting.
             if let Some(appended) = new.strip_prefix(stored) {
                 appended.iter().for_each(|link| put_number(&mut added, (*link).into()));
             } else {
