@@ -51,8 +51,19 @@ impl Store {
         &self.engine
     }
 
-    /// Another store with what the disk would hold if the process were killed now.
-    #[allow(dead_code, reason = "used by the tests of large values")]
+    /// Waits until everything is durable, and returns how long the log is.
+    pub fn synced(&self) -> u64 {
+        let (engine, (sender, receiver)) = (&self.engine, mpsc::channel());
+        let (position, waiter) = (engine.written(), Box::new(move |_| _ = sender.send(())));
+        if engine.wait_durable(position, waiter).is_none() {
+            engine.sync_soon();
+            receiver.receive("the sync");
+        }
+        position
+    }
+
+    /// Another store with what the disk would hold if the process were killed now. Writes are
+    /// synced in the background, so only those before [`Store::synced`] are certain to be there.
     pub fn crashed(&self) -> Store {
         Store::open(self.disk.snapshot(), Arc::clone(&self.configure))
     }

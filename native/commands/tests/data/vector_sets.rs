@@ -97,6 +97,7 @@ fn a_crash_leaves_the_same_graph() {
         store.run(&format!("VADD v VALUES 3 {n} -1 2 e{} M 4 SETATTR {n}", n + 1));
     }
     assert_eq!(store.run("VCARD v"), ":100");
+    store.synced();
     assert!(dump(&mut store.crashed(), "v") == dump(&mut store, "v"));
 }
 

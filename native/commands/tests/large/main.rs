@@ -39,17 +39,6 @@ fn bulk(bytes: &[u8]) -> Vec<u8> {
 }
 
 impl Store {
-    /// Waits until everything is durable, and returns how long the log is.
-    fn synced(&self) -> u64 {
-        let (engine, (sender, receiver)) = (self.engine(), mpsc::channel());
-        let (position, waiter) = (engine.written(), Box::new(move |_| _ = sender.send(())));
-        if engine.wait_durable(position, waiter).is_none() {
-            engine.sync_soon();
-            receiver.receive("the sync");
-        }
-        position
-    }
-
     /// How much the log grows through `act`, with the padding of its frames.
     fn logged(&mut self, act: impl FnOnce(&mut Store)) -> u64 {
         let before = self.synced();
