@@ -7,31 +7,21 @@ whose replies are expected throughout. Also tests erasure, the change feed and r
 
 import itertools
 import random
-import shutil
 import struct
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from archive.servers import wait_for_archive
 from compare import Comparison
 from generate import AGGREGATORS
 from migration.scenario import verify
 from migration.servers import cut_over
 from support import HOST, TIMEOUT_S, Server, launch_all, seed, wait_until
 from support.differential import fields
+from support.journeys import Journeys
 from support.machine import prepare
-from support.operations import (
-    AT_ONCE,
-    SLOTS,
-    SOURCE,
-    await_copy,
-    follow,
-    leader_of,
-    repeat_during,
-    start_two_clusters,
-)
+from support.operations import AT_ONCE, SLOTS, SOURCE, await_copy, follow, start_two_clusters
 
 STEPS = 400
 
@@ -76,10 +66,14 @@ def write(comparison, steps=STEPS):
     extend_long_series(comparison, steps // 4)
 
 
-def continue_on(comparison, server):
-    """The server has the same series, and closes their buckets with the same results."""
+def check_on(comparison, server):
     comparison.use(server)
     comparison.check_contents()
+
+
+def continue_on(comparison, server):
+    """The server has the same series, and closes their buckets with the same results."""
+    check_on(comparison, server)
     write(comparison)
     comparison.check_contents()
 
@@ -230,43 +224,9 @@ def test_stack_loads_an_export(compare, stack, server):
     continue_on(comparison, new.launch())
 
 
-def test_a_standby_applies_each_sample_once_across_a_kill(compare, server, release):
-    source, standby = launch_all([server(**SOURCE), server(page_size=1024)])
-    comparison = compare(source)
-    follow(source, standby, lambda: write(comparison, 20))
-    write(comparison)
-    standby.kill()
-    standby.launch()
-    write(comparison)
-    await_copy(source, standby)
-    verify(release, source, standby)
-    standby.client()("REPLICAOF", "NO", "ONE")
-    continue_on(comparison, standby)
-
-
-def test_a_follower_serves_series_before_and_after_a_failover(compare, cluster):
-    nodes = launch_all(cluster(page_size=256, election_ms=3000))
-    leader = leader_of(nodes)
-    others = [it for it in nodes if it is not leader]
-    comparison = compare(others[0])
-    leader.kill()
-    successor = leader_of(others)
-    continue_on(comparison, next(it for it in others if it is not successor))
-    leader.launch().connect()
-    successor.tool("cluster", "transfer-leader", leader.setting("node_name"))
-    assert leader_of(nodes) is leader
-    continue_on(comparison, leader)
-
-
-def test_two_groups_answer_like_one_server_while_slots_move(compare, server):
-    first, second, spec = start_two_clusters(server)
-    first.tool("cluster", "add-group", spec, "--yes")
-    comparison = compare(first, ("{a}", "{b}"))
-    assert int(first.client().info()["page_records"]) > 0
-    for group, node in ((1, second), (0, first)):
-        move = ["cluster", "move", *SLOTS, "--to", group, "--yes"]
-        repeat_during(lambda: write(comparison, 20), first.program, *move, env=first.env)
-        continue_on(comparison, node)
+class TestJourneys(Journeys):
+    has_pages = True
+    write, check_on, continue_on = map(staticmethod, (write, check_on, continue_on))
 
 
 @pytest.mark.parametrize("action", ["split", "add-group"])
@@ -281,21 +241,6 @@ def test_sharding_is_refused_while_a_rule_crosses_slots(server, action):
     client("TS.DELETERULE", "{a}s", "{b}d")
     first.tool(*command)
     assert "CROSSSLOT" in str(second.connect().exchange([rule]))
-
-
-def test_a_backup_and_an_archive_are_restored(compare, server, tmp_path):
-    original = server(page_size=256, archive=tmp_path / "archive").launch()
-    comparison = compare(original)
-    from_backup, from_archive = server(), server()
-    original.client()("FERRICSTORE.BACKUP", from_backup.directory)
-    original.tool("check", from_backup.directory)
-    wait_for_archive(original.client())
-    original.kill()
-    shutil.rmtree(original.directory)
-    original.tool("restore", tmp_path / "archive", from_archive.directory)
-    comparison.use(from_archive.launch())
-    comparison.check_contents()
-    continue_on(comparison, from_backup.launch())
 
 
 def test_the_feed_names_every_series_that_has_changed(compare, server):

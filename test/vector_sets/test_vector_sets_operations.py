@@ -6,26 +6,16 @@ place, whose replies are expected throughout. Also tests erasure.
 """
 
 import random
-import shutil
 from pathlib import Path
 
 import pytest
-from archive.servers import wait_for_archive
 from compare import Comparison
 from generate import Cloud, Format, fp32
 from migration.scenario import verify
 from migration.servers import cut_over
 from support import HOST, launch_all, seed, wait_until
-from support.operations import (
-    AT_ONCE,
-    SLOTS,
-    SOURCE,
-    await_copy,
-    follow,
-    leader_of,
-    repeat_during,
-    start_two_clusters,
-)
+from support.journeys import Journeys
+from support.operations import AT_ONCE, SOURCE, await_copy, follow
 
 STEPS = 300
 SOURCE_FOR_REDIS_8 = {**SOURCE, "serve_replicas_target": "redis8"}
@@ -155,56 +145,8 @@ def test_redis_loads_an_export(compare, redis8, server):
     continue_on(comparison, new.launch())
 
 
-def test_a_standby_follows_across_a_kill(compare, server, release):
-    source, standby = launch_all([server(**SOURCE), server(page_size=1024)])
-    comparison = compare(source)
-    follow(source, standby, lambda: write(comparison, 20))
-    write(comparison)
-    standby.kill()
-    standby.launch()
-    write(comparison)
-    await_copy(source, standby)
-    verify(release, source, standby)
-    standby.client()("REPLICAOF", "NO", "ONE")
-    continue_on(comparison, standby)
-
-
-def test_a_follower_serves_sets_before_and_after_a_failover(compare, cluster):
-    nodes = launch_all(cluster(page_size=256, election_ms=3000))
-    leader = leader_of(nodes)
-    others = [it for it in nodes if it is not leader]
-    comparison = compare(others[0])
-    leader.kill()
-    successor = leader_of(others)
-    continue_on(comparison, next(it for it in others if it is not successor))
-    leader.launch().connect()
-    successor.tool("cluster", "transfer-leader", leader.setting("node_name"))
-    assert leader_of(nodes) is leader
-    continue_on(comparison, leader)
-
-
-def test_two_groups_answer_like_one_server_while_slots_move(compare, server):
-    first, second, spec = start_two_clusters(server)
-    first.tool("cluster", "add-group", spec, "--yes")
-    comparison = compare(first, ("{a}", "{b}"))
-    for group, node in ((1, second), (0, first)):
-        move = ["cluster", "move", *SLOTS, "--to", group, "--yes"]
-        repeat_during(lambda: write(comparison, 20), first.program, *move, env=first.env)
-        continue_on(comparison, node)
-
-
-def test_a_backup_and_an_archive_are_restored(compare, server, tmp_path):
-    original = server(page_size=256, archive=tmp_path / "archive").launch()
-    comparison = compare(original)
-    from_backup, from_archive = server(), server()
-    original.client()("FERRICSTORE.BACKUP", from_backup.directory)
-    original.tool("check", from_backup.directory)
-    wait_for_archive(original.client())
-    original.kill()
-    shutil.rmtree(original.directory)
-    original.tool("restore", tmp_path / "archive", from_archive.directory)
-    check_on(comparison, from_archive.launch())
-    continue_on(comparison, from_backup.launch())
+class TestJourneys(Journeys):
+    write, check_on, continue_on = map(staticmethod, (write, check_on, continue_on))
 
 
 @pytest.mark.parametrize("page_size", [0, 256])
