@@ -30,8 +30,18 @@ impl VectorSet {
         comparisons.min(self.len()) * self.shape.comparison_work()
     }
 
-    /// About the work of the pruning in [`VectorSet::addition`], or of [`VectorSet::removal`].
-    pub fn relinking_work(&self) -> usize {
+    /// About the work of [`VectorSet::addition`].
+    pub fn addition_work(&self, name: &[u8], width: usize) -> usize {
+        let unlinking_work = self.get(name).map_or(0, |_| self.removal_work());
+        unlinking_work + self.search_work(width) + self.pruning_work()
+    }
+
+    /// About the work of [`VectorSet::removal`]: a search, and two rounds of detours.
+    pub fn removal_work(&self) -> usize {
+        3 * self.pruning_work()
+    }
+
+    fn pruning_work(&self) -> usize {
         let degree = self.shape.degree_at(0).min(self.len());
         degree * degree.max(REPAIR_WIDTH) * self.shape.comparison_work()
     }

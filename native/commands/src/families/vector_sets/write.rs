@@ -121,9 +121,7 @@ impl<'a> Request<'a> {
     fn delta(&self, set: &VectorSet, meter: &mut Meter<'_>) -> Result<Vec<u8>, Fault> {
         let Request { name, precision, degree, width, .. } = *self;
         let vector = self.vector(set.shape(), meter)?;
-        let old = set.get(name);
-        let plans = 1 + usize::from(old.is_some());
-        meter.spend(set.search_work(width) + plans * set.relinking_work())?;
+        meter.spend(set.addition_work(name, width))?;
         let source = self.logs_source.then(|| Source {
             degree,
             precision,
@@ -131,7 +129,7 @@ impl<'a> Request<'a> {
             floats: bytemuck::cast_slice(&self.input),
         });
         let mut delta = set.addition(&Addition { name, vector: vector.view(), width, source })?;
-        let old_text = old.map_or(&[][..], |old| old.attributes());
+        let old_text = set.get(name).map_or(&[][..], |old| old.attributes());
         if let Some(text) = self.attributes.filter(|text| *text != old_text) {
             Step::Attributes { name, text }.write(&mut delta);
         }
@@ -208,7 +206,7 @@ pub(super) fn remove(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let Some(element) = set.get(args[2]) else {
             return Ok(Planned { delta: Vec::new(), left: set.len(), reply: false });
         };
-        meter.spend(3 * set.relinking_work())?;
+        meter.spend(set.removal_work())?;
         Ok(Planned { delta: set.removal(element)?, left: set.len() - 1, reply: true })
     })?;
     ctx.reply.boolean(is_removed.unwrap_or(false));
