@@ -24,6 +24,7 @@ use diskann::provider::{
 use diskann::{ANNError, ANNResult};
 use diskann_vector::DistanceFunction;
 
+use crate::visited::Visited;
 use crate::{Metric, PointFormat, Word};
 
 /// Up to this many vectors, exact search is about as fast as a graph.
@@ -98,7 +99,7 @@ impl Layer<'_> {
     /// The width or the degree is zero, or `start` is no node.
     pub fn search(self, query: &[Word], width: usize, start: Node) -> ANNResult<Vec<Node>> {
         let mut found: Vec<Neighbor<Node>> = Vec::with_capacity(width + 1);
-        let (search, strategy) = (Knn::new_default(width)?, Route { start, skipped: None });
+        let (search, strategy) = (Knn::new_default(width)?, Route { start, skipped: None, width });
         let context = &DefaultContext;
         Layer { degree: self.degree.min(MAX_SEARCH_DEGREE), ..self }.with_index(
             width,
@@ -123,11 +124,12 @@ impl Layer<'_> {
     /// As for [`Layer::search`], or links do not fit.
     pub fn link(self, node: Node, width: usize, start: Node) -> ANNResult<()> {
         let point = self.nodes.point(node).ok_or_else(no_node)?;
-        // Links to an earlier node with this number may lead to it already.
-        let strategy = Route { start, skipped: Some(node) };
         let degree = self.degree.min(self.len).max(1);
         let max_width = (MAX_LINKING_CELLS / degree).max(USUAL_LINKING_WIDTH).min(self.len);
-        Layer { degree, ..self }.with_index(width.max(degree).min(max_width), |index| {
+        let width = width.max(degree).min(max_width);
+        // Links to an earlier node with this number may lead to it already.
+        let strategy = Route { start, skipped: Some(node), width };
+        Layer { degree, ..self }.with_index(width, |index| {
             complete(index.insert(&strategy, &DefaultContext, &node, point))
         })
     }
@@ -213,6 +215,7 @@ impl SetElement<&[Word]> for Provider {
 struct Route {
     start: Node,
     skipped: Option<Node>,
+    width: usize,
 }
 
 impl<'a> SearchStrategy<'a, Provider, &'a [Word]> for Route {
@@ -225,7 +228,10 @@ impl<'a> SearchStrategy<'a, Provider, &'a [Word]> for Route {
         _: &'a DefaultContext,
         query: &'a [Word],
     ) -> Result<Walk<'a>, Infallible> {
-        Ok(Walk { provider, query, route: *self, unvisited: Vec::new() })
+        let mut visited = Visited::new(provider.0.len, self.width);
+        visited.insert(self.start);
+        visited.insert(self.skipped.unwrap_or(self.start));
+        Ok(Walk { provider, query, route: *self, visited, unvisited: Vec::with_capacity(64) })
     }
 }
 
@@ -267,6 +273,7 @@ struct Walk<'a> {
     provider: &'a Provider,
     query: &'a [Word],
     route: Route,
+    visited: Visited,
     /// A buffer for the links of one step.
     unvisited: Vec<Node>,
 }
@@ -306,7 +313,9 @@ impl SearchAccessor for Walk<'_> {
         let layer = self.provider.0.nodes;
         self.unvisited.clear();
         nodes.for_each(|node| layer.links(node, &mut self.unvisited));
-        self.unvisited.retain(|link| Some(*link) != self.route.skipped && is_new.eval_mut(link));
+        let skipped = self.route.skipped;
+        self.visited
+            .keep_new(&mut self.unvisited, |it| Some(it) != skipped && is_new.eval_mut(&it));
         layer.prefetch(&self.unvisited);
         for node in &self.unvisited {
             if let Some(point) = layer.point(*node) {

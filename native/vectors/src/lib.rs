@@ -3,6 +3,7 @@
 mod layer;
 mod metric;
 mod point;
+mod visited;
 
 pub use layer::{
     COMPARISONS_PER_WIDTH, GraphError, Layer, MAX_EXACT_VECTORS, MAX_WIDTH, Node, Nodes, max_links,

@@ -152,6 +152,12 @@ impl Links {
         })
     }
 
+    /// Requests their beginning from memory, without waiting for it.
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        prefetch(self.0.heap_ptr());
+    }
+
     pub(super) fn words(&self) -> usize {
         self.0.slice.len()
     }

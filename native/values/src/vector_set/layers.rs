@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use ferric_vectors::{GraphError, Layer, Node, Nodes, Word};
 
 use super::VectorSet;
+use super::element::Links;
 
 pub(super) struct Draft<'s> {
     pub set: &'s VectorSet,
@@ -43,6 +44,10 @@ impl Nodes for Level<'_> {
     fn prefetch(&self, nodes: &[Node]) {
         let (set, words) = (self.draft.set, self.draft.set.shape().format().words());
         nodes.iter().filter_map(|node| set.element(*node)).for_each(|it| it.prefetch(words));
+        nodes
+            .iter()
+            .filter_map(|node| set.links.get(*node as usize)?.as_ref())
+            .for_each(Links::prefetch);
     }
 
     fn links(&self, node: Node, out: &mut Vec<Node>) {
