@@ -14,6 +14,7 @@ use object_store::path::Path;
 use object_store::{ObjectStore, StaticCredentialProvider};
 use reqwest::{Method, Url};
 
+use crate::credentials::Renewable;
 use crate::requests::Client;
 use crate::transport::Transport;
 use crate::{Variables, connection};
@@ -76,7 +77,9 @@ pub(crate) fn build(
     let credentials = if options.connection.instance_credentials {
         identity(builder.clone().with_http_connector(transport.for_credentials()), variable)?
     } else {
-        Arc::new(StaticCredentialProvider::new(key_or_signature(options)?))
+        let key: AzureCredentialProvider =
+            Arc::new(StaticCredentialProvider::new(key_or_signature(options)?));
+        Renewable::new(move || Ok(Arc::clone(&key)))?
     };
     let transport = transport.for_azure(account, Arc::clone(&credentials));
     let builder = builder.with_credentials(credentials).with_skip_signature(true);
@@ -112,7 +115,7 @@ fn key_or_signature(options: &AzureOptions) -> Result<AzureCredential> {
 fn identity(
     mut builder: MicrosoftAzureBuilder,
     variable: Variables<'_>,
-) -> Result<AzureCredentialProvider> {
+) -> Result<Arc<Renewable<AzureCredential>>> {
     if let Some(file) = variable("AZURE_FEDERATED_TOKEN_FILE") {
         let required = |name| {
             variable(name).ok_or_else(|| invalid(format!("a workload identity also needs {name}")))
@@ -135,5 +138,5 @@ fn identity(
         }
     }
     // The library offers its sources of credentials only as a part of a client.
-    Ok(Arc::clone(builder.build().map_err(invalid)?.credentials()))
+    Renewable::new(move || Ok(Arc::clone(builder.clone().build().map_err(invalid)?.credentials())))
 }

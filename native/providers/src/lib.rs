@@ -9,6 +9,7 @@
 
 mod azure;
 mod connection;
+mod credentials;
 mod errors;
 mod google;
 mod rejection;

@@ -39,13 +39,18 @@ impl Rejection {
         let codes = ["RequestTimeout", "BadDigest", "Md5Mismatch"];
         matches!(self.status, 408 | 429 | 500 | 502..) || codes.contains(&self.code.as_str())
     }
+
+    /// Whether the request may succeed with a new token.
+    pub(crate) fn is_unauthenticated(&self) -> bool {
+        self.status == 401 || matches!(self.code.as_str(), "ExpiredToken" | "TokenRefreshRequired")
+    }
 }
 
 impl From<Rejection> for HttpError {
     fn from(rejection: Rejection) -> HttpError {
         // The kind decides whether the library repeats the request.
-        let kind =
-            if rejection.is_transient() { HttpErrorKind::Request } else { HttpErrorKind::Unknown };
+        let is_repeated = rejection.is_transient() || rejection.is_unauthenticated();
+        let kind = if is_repeated { HttpErrorKind::Request } else { HttpErrorKind::Unknown };
         HttpError::new(kind, rejection)
     }
 }

@@ -3,6 +3,7 @@
 use ferric_bucket::{Encryption, Error, Provider, Result, S3Options};
 use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 
+use crate::credentials::Renewable;
 use crate::requests::Client;
 use crate::transport::Transport;
 use crate::{Variables, connection};
@@ -32,7 +33,7 @@ pub(crate) fn build(
     let transport = Transport::new(connection::http_client(Provider::S3, &options.connection)?);
     let mut builder = AmazonS3Builder::new()
         .with_bucket_name(bucket)
-        .with_region(options.region.as_deref().unwrap_or("us-east-1"))
+        .with_region(region(options))
         .with_retry(connection::retry())
         // Buckets with Object Lock require a checksum. Signing computes this one anyway.
         .with_checksum_algorithm(Checksum::SHA256)
@@ -48,6 +49,10 @@ pub(crate) fn build(
         _ => builder,
     };
     Ok(Box::new(builder.build().map_err(invalid)?))
+}
+
+fn region(options: &S3Options) -> &str {
+    options.region.as_deref().unwrap_or("us-east-1")
 }
 
 fn invalid(cause: impl ToString) -> Error {
@@ -98,5 +103,8 @@ fn with_credentials(
     }
     // The library offers its sources of credentials only as a part of a client.
     let source = builder.clone().with_http_connector(transport.for_credentials());
-    Ok(builder.with_credentials(source.build().map_err(invalid)?.credentials().clone()))
+    let credentials =
+        Renewable::new(move || Ok(source.clone().build().map_err(invalid)?.credentials().clone()))?;
+    let transport = transport.clone().for_s3_role(region(options), credentials.clone());
+    Ok(builder.with_credentials(credentials).with_http_connector(transport))
 }

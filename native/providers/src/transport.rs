@@ -7,12 +7,16 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::TryStreamExt;
 use futures_util::future::BoxFuture;
 use md5::{Digest, Md5};
-use object_store::ClientOptions;
-use object_store::azure::{AzureAuthorizer, AzureCredentialProvider};
+use object_store::aws::{AwsAuthorizer, AwsCredential};
+use object_store::azure::{AzureAuthorizer, AzureCredential};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
+use object_store::gcp::GcpCredential;
+use object_store::{ClientOptions, CredentialProvider};
+use reqwest::header::{AUTHORIZATION, HeaderValue};
 
+use crate::credentials::Renewable;
 use crate::rejection::Rejection;
 
 /// Each attempt discards one dead connection, and several uploads may have been refused at once.
@@ -49,8 +53,15 @@ enum Purpose {
     /// Azure's signature covers `Content-MD5`, which the library cannot send. So we sign.
     AzureObjects {
         account: Arc<str>,
-        credentials: AzureCredentialProvider,
+        credentials: Arc<Renewable<AzureCredential>>,
     },
+    /// The library repeats a request with its first signature, so we sign with a newer token.
+    S3RoleObjects {
+        region: Arc<str>,
+        credentials: Arc<Renewable<AwsCredential>>,
+    },
+    /// We add the token, so that each of the library's attempts gets the current one.
+    GoogleObjects(Arc<Renewable<GcpCredential>>),
     Credentials,
 }
 
@@ -77,7 +88,7 @@ impl Transport {
     pub(crate) fn for_azure(
         self,
         account: &str,
-        credentials: AzureCredentialProvider,
+        credentials: Arc<Renewable<AzureCredential>>,
     ) -> Transport {
         Transport {
             purpose: Purpose::AzureObjects { account: account.into(), credentials },
@@ -85,17 +96,67 @@ impl Transport {
         }
     }
 
+    pub(crate) fn for_s3_role(
+        self,
+        region: &str,
+        credentials: Arc<Renewable<AwsCredential>>,
+    ) -> Transport {
+        Transport { purpose: Purpose::S3RoleObjects { region: region.into(), credentials }, ..self }
+    }
+
+    pub(crate) fn for_google(self, credentials: Arc<Renewable<GcpCredential>>) -> Transport {
+        Transport { purpose: Purpose::GoogleObjects(credentials), ..self }
+    }
+
+    async fn authorize(&self, request: &mut HttpRequest) -> Result<(), HttpError> {
+        let missing = |error: object_store::Error| lasting(NoCredentials(error.into()));
+        match &self.purpose {
+            Purpose::Objects | Purpose::Credentials => {}
+            Purpose::AzureObjects { account, credentials } => {
+                let credential = credentials.get_credential().await.map_err(missing)?;
+                AzureAuthorizer::new(&credential, account)
+                    .try_authorize(request)
+                    .map_err(lasting)?;
+            }
+            Purpose::S3RoleObjects { region, credentials } => {
+                let credential = credentials.get_credential().await.map_err(missing)?;
+                let token = request.headers().get("x-amz-security-token");
+                if token.and_then(|it| it.to_str().ok()) != credential.token.as_deref() {
+                    let checksum = request.headers().get("x-amz-checksum-sha256");
+                    let digest = checksum.and_then(|it| BASE64_STANDARD.decode(it.as_bytes()).ok());
+                    AwsAuthorizer::new(&credential, "s3", region)
+                        .try_authorize(request, digest.as_deref())
+                        .map_err(lasting)?;
+                }
+            }
+            Purpose::GoogleObjects(credentials) => {
+                // Unlike the library's sources, ours does not repeat a request for a token itself.
+                let repeated =
+                    |error: object_store::Error| HttpError::new(HttpErrorKind::Request, error);
+                let credential = credentials.get_credential().await.map_err(repeated)?;
+                let bearer = format!("Bearer {}", credential.bearer);
+                let mut bearer = HeaderValue::from_str(&bearer).map_err(lasting)?;
+                bearer.set_sensitive(true);
+                request.headers_mut().insert(AUTHORIZATION, bearer);
+            }
+        }
+        Ok(())
+    }
+
+    async fn discard_token(&self) {
+        match &self.purpose {
+            Purpose::Objects | Purpose::Credentials => {}
+            Purpose::AzureObjects { credentials, .. } => credentials.discard().await,
+            Purpose::S3RoleObjects { credentials, .. } => credentials.discard().await,
+            Purpose::GoogleObjects(credentials) => credentials.discard().await,
+        }
+    }
+
     async fn exchange(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         if let Some(ContentMd5(digest)) = request.extensions_mut().remove() {
             request.headers_mut().insert("content-md5", digest.parse().map_err(lasting)?);
         }
-        if let Purpose::AzureObjects { account, credentials } = &self.purpose {
-            let credential = credentials.get_credential().await;
-            let credential = credential.map_err(|error| lasting(NoCredentials(error.into())))?;
-            AzureAuthorizer::new(&credential, account)
-                .try_authorize(&mut request)
-                .map_err(lasting)?;
-        }
+        self.authorize(&mut request).await?;
         // A copy in S3 can fail after its status line.
         let may_fail_late = request.headers().contains_key("x-amz-copy-source");
         let response = self.send(request).await?;
@@ -117,6 +178,9 @@ impl Transport {
         let rejection = Rejection::parse(status, &head.headers, &String::from_utf8_lossy(&body));
         if head.status.is_success() && rejection.code.is_empty() {
             return Ok(HttpResponse::from_parts(head, body.into()));
+        }
+        if rejection.is_unauthenticated() {
+            self.discard_token().await;
         }
         if status == TOO_MANY_REQUESTS {
             tokio::time::sleep(RATE_LIMIT_PAUSE).await;

@@ -5,9 +5,12 @@ mod metadata;
 use std::sync::Arc;
 
 use ferric_bucket::{GoogleOptions, Provider, Result};
-use object_store::ObjectStore;
-use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder};
+use object_store::gcp::{
+    GcpCredential, GcpCredentialProvider, GoogleCloudStorage, GoogleCloudStorageBuilder,
+};
+use object_store::{ObjectStore, StaticCredentialProvider};
 
+use crate::credentials::Renewable;
 use crate::requests::Client;
 use crate::transport::Transport;
 use crate::{Variables, connection};
@@ -42,8 +45,16 @@ pub(crate) fn build(
         let built = builder.with_service_account_key(key.expose()).build();
         built.map_err(|_| connection::invalid(provider, INVALID_KEY))?
     } else if options.connection.instance_credentials {
-        let tokens = metadata::Tokens::new(transport, variable("GCE_METADATA_HOST"));
-        let built = builder.with_credentials(Arc::new(tokens)).build();
+        let host = variable("GCE_METADATA_HOST");
+        let unsigned = transport.clone();
+        let tokens = Renewable::new(move || {
+            let tokens = metadata::Tokens::new(unsigned.clone(), host.clone());
+            Ok(Arc::new(tokens) as GcpCredentialProvider)
+        })?;
+        // The transport replaces it. The library's option to skip signatures misses uploads.
+        let placeholder = StaticCredentialProvider::new(GcpCredential { bearer: String::new() });
+        let builder = builder.with_credentials(Arc::new(placeholder));
+        let built = builder.with_http_connector(transport.for_google(tokens)).build();
         built.map_err(|error| connection::invalid(provider, error))?
     } else {
         return Err(connection::no_credentials(provider, "FERRICSTORE_GCS_SERVICE_ACCOUNT_KEY"));

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod azure;
+mod credentials;
 mod google;
 mod s3;
 
@@ -31,9 +32,23 @@ fn serve(status: &'static str, body: &'static str) -> (String, mpsc::Receiver<St
 
 /// Like `serve`, but resets the connection if `resets` is true for the request's first three bytes.
 fn serve_unless(
-    mut resets: impl FnMut(&[u8]) -> bool + Send + 'static,
+    resets: impl FnMut(&[u8]) -> bool + Send + 'static,
     status: &'static str,
     body: &'static str,
+) -> (String, mpsc::Receiver<String>) {
+    listen(resets, move || (status, body))
+}
+
+/// Gives these statuses and bodies in turn, and the last from then on.
+fn serve_in_turn(answers: &[(&'static str, &'static str)]) -> (String, mpsc::Receiver<String>) {
+    let last = *answers.last().unwrap();
+    let mut answers = Vec::from(answers).into_iter();
+    listen(|_| false, move || answers.next().unwrap_or(last))
+}
+
+fn listen(
+    mut resets: impl FnMut(&[u8]) -> bool + Send + 'static,
+    mut next_answer: impl FnMut() -> (&'static str, &'static str) + Send + 'static,
 ) -> (String, mpsc::Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
@@ -50,6 +65,7 @@ fn serve_unless(
         let sent = head.iter().find_map(|it| it.strip_prefix("content-length: ")?.parse().ok());
         input.read_exact(&mut vec![0; sent.unwrap_or(0)]).unwrap();
         let _ = sender.send(head.join("\n").to_lowercase());
+        let (status, body) = next_answer();
         let length = body.len();
         let fields = format!("Content-Length: {length}\r\nETag: \"1\"\r\nConnection: close");
         let _ = write!(stream, "HTTP/1.1 {status}\r\n{fields}\r\n\r\n{body}");
