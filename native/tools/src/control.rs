@@ -28,22 +28,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Runs the command and returns its exit status.
 pub(crate) fn run(command: &str, args: &[OsString]) -> Outcome<u8> {
     let args: Vec<String> = args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
-    let (cluster_args, cluster_address) = split_address(&args);
-    // The other commands take the same arguments as `start`.
-    let (own, address) = match command {
-        // Like Mix's script, `rpc` ignores further arguments that are not options.
-        "rpc" if args.get(1).is_some_and(|arg| arg.starts_with("--")) => args.split_at(1),
-        "rpc" => (&args[..], &[][..]),
-        "cluster" => (&cluster_args[..], &cluster_address[..]),
-        _ => (&[][..], &args[..]),
-    };
-    match (command, own.first().map(String::as_str), start::version(address)) {
+    let (own, address) = split(command, &args);
+    match (command, own.first().map(String::as_str), start::version(&address)) {
         (_, _, Some(version)) => return Ok(print(&version, EXIT_OK)),
         ("cluster", None, _) => return Err("a command is required; see --help".into()),
         ("rpc", None | Some(""), _) => return Err("an expression is required".into()),
         _ => {}
     }
-    let (env, server) = locate(address)?;
+    let (env, server) = locate(&address)?;
     let request: Vec<&str> = [command].into_iter().chain(own.iter().map(String::as_str)).collect();
     match (command, server.as_ref().and_then(|server| server.pid)) {
         ("pid", Some(pid)) => Ok(print(&format!("{pid}\n"), EXIT_OK)),
@@ -59,6 +51,29 @@ pub(crate) fn run(command: &str, args: &[OsString]) -> Outcome<u8> {
     }
 }
 
+/// Separates a command's own arguments from those that select the server.
+fn split(command: &str, args: &[String]) -> (Vec<String>, Vec<String>) {
+    let mut args = args.to_vec();
+    // The port is spelled as for `cli` too. Without a number, `-p` may be an option's value.
+    for index in 1..args.len() {
+        if args[index - 1] == "-p" && args[index].parse::<u16>().is_ok() {
+            args[index - 1] = "--port".to_owned();
+        }
+    }
+    match command {
+        "rpc" => {
+            // Like Mix's script, `rpc` ignores further arguments that are not options.
+            let is_option = |arg: &String| arg.len() > 1 && arg.starts_with('-');
+            let first = args.iter().skip(1).position(is_option);
+            let address = args.split_off(first.map_or(args.len(), |index| index + 1));
+            (args, address)
+        }
+        "cluster" => split_address(&args),
+        // The other commands take the same arguments as `start`.
+        _ => (Vec::new(), args),
+    }
+}
+
 /// Separates the arguments of `cluster` from the options that select the server.
 fn split_address(args: &[String]) -> (Vec<String>, Vec<String>) {
     let (mut own, mut address) = (Vec::new(), Vec::new());
@@ -67,6 +82,9 @@ fn split_address(args: &[String]) -> (Vec<String>, Vec<String>) {
         if ADDRESS_OPTIONS.contains(&arg.as_str()) {
             address.push(arg);
             address.extend(args.next());
+        } else if has_option(std::slice::from_ref(&arg), &ADDRESS_OPTIONS) {
+            // Such as `--port=7000`.
+            address.push(arg);
         } else {
             own.push(arg);
         }
@@ -190,6 +208,23 @@ mod tests {
             let (own, address) = split_address(&args);
             assert_eq!(own, ["remove", "c", "--timeout", "5"]);
             assert_eq!(address, ["--port", "7000"]);
+        }
+    }
+
+    #[test]
+    fn no_option_is_left_to_the_default_server() {
+        for (command, line, expected) in [
+            ("cluster", "finalize -p 7000", ["finalize", "--port 7000"]),
+            ("cluster", "finalize --port=7000", ["finalize", "--port=7000"]),
+            ("stop", "-p 7000", ["", "--port 7000"]),
+            ("rpc", "-1 -p 7000", ["-1", "--port 7000"]),
+            ("rpc", "1 word --port 7000", ["1 word", "--port 7000"]),
+            ("rpc", "1 -s socket", ["1", "-s socket"]),
+            ("rpc", "1 word", ["1 word", ""]),
+        ] {
+            let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            let (own, address) = split(command, &args);
+            assert_eq!([own.join(" "), address.join(" ")], expected);
         }
     }
 }
