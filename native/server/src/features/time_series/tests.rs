@@ -126,6 +126,33 @@ fn restore_crafted(times_ms: &[u64], bucket_samples: u64) -> String {
 }
 
 #[test]
+fn a_rule_of_redis_8_6_says_whether_its_bucket_has_samples() {
+    for (has_samples, expected) in [(1, "0 2"), (0, "")] {
+        let mut writer = Writer::default();
+        let mut out = writer.module(&ModuleType { name: "TSDB-TYPE".into(), version: 9 });
+        out.string(b"raw");
+        // The retention, the chunk size, no compression, and the newest sample.
+        out.unsigned([0, 4096, 1, 0]);
+        out.doubles([0.0]);
+        // No count, policy, source, IGNORE or label, and one rule.
+        out.unsigned([0, 0, 0, 0]);
+        out.doubles([0.0]);
+        out.unsigned([0, 1]);
+        out.string(b"sum");
+        out.unsigned([10, 0, Aggregator::Sum as u64, 0, has_samples]);
+        out.doubles([2.0]);
+        // No chunk.
+        out.unsigned([0]);
+        out.end();
+        let mut store = store_with(WITH_RULE);
+        let mut session = store.server.connect(local_peer(1)).expect("accepted");
+        let restore = encode(&[&b"RESTORE"[..], b"raw", b"0", &payload::seal(writer), b"REPLACE"]);
+        assert_eq!(text(&proceed(&store, &mut session, &restore).expect("a reply")), "OK");
+        assert_eq!(store.say("TS.GET sum LATEST"), expected);
+    }
+}
+
+#[test]
 fn restore_refuses_many_late_samples_and_numbers_out_of_range() {
     assert_eq!(restore_crafted(&[1, 3, 2], 3), "OK");
     let descending: Vec<u64> = (0..1000).rev().collect();

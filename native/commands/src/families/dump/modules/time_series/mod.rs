@@ -4,11 +4,12 @@
 //! value = key retention chunk-size options last-time last-value samples duplicate-policy
 //!         (0 | 1 source) ignored-interval ignored-difference label-count (name value)*
 //!         rule-count rule* chunk-count chunk*
-//! rule  = destination duration alignment aggregator bucket-start state
+//! rule  = destination duration alignment aggregator bucket-start has-samples state
 //! chunk = first-time count size data       uncompressed; a sample is a time and a double
 //! ```
 //!
-//! A file has a series's source and rules, and the payload of `DUMP` does not.
+//! A file has a series's source and rules, and the payload of `DUMP` does not. Only the version
+//! with NaN has `has-samples`.
 
 mod gorilla;
 
@@ -87,7 +88,7 @@ pub(in crate::families::dump) fn write(
     out.unsigned([series.labels().iter().count() as u64]);
     series.labels().iter().flat_map(<[_; 2]>::from).for_each(|word| out.string(word));
     out.unsigned([series.rules().len() as u64]);
-    series.rules().iter().for_each(|rule| write_rule(&mut out, rule));
+    series.rules().iter().for_each(|rule| write_rule(&mut out, rule, version));
 
     let chunk_bytes = settings.chunk_bytes as usize;
     let per_chunk =
@@ -120,13 +121,16 @@ fn write_uncompressed(out: &mut ModuleWriter<'_>, samples: &[Sample], chunk_byte
     out.string(&data);
 }
 
-fn write_rule(out: &mut ModuleWriter<'_>, rule: &Rule) {
+fn write_rule(out: &mut ModuleWriter<'_>, rule: &Rule, version: u16) {
     let Downsampling { aggregator, buckets } = rule.downsampling;
     let open = rule.open.filter(|open| open.totals().has_samples_for(aggregator));
     let totals = open.map_or_else(Accumulator::default, |open| open.totals());
     out.string(&rule.destination);
     out.unsigned([buckets.duration_ms(), buckets.alignment_ms(), aggregator as u64]);
     out.unsigned([open.map_or(NO_BUCKET, |open| open.span.from_ms)]);
+    if version >= NAN_VERSION {
+        out.unsigned([open.is_some().into()]);
+    }
     let result = if open.is_some() { totals.result(aggregator) } else { 0.0 };
     match aggregator {
         Aggregator::Min | Aggregator::Max | Aggregator::Range => {
@@ -160,11 +164,13 @@ fn write_rule(out: &mut ModuleWriter<'_>, rule: &Rule) {
     }
 }
 
-fn read_rule(data: &mut Data<'_>) -> Result<Rule, Error> {
+fn read_rule(data: &mut Data<'_>, version: u16) -> Result<Rule, Error> {
     let destination = data.string()?.into();
     let buckets = Buckets::new(data.unsigned()?, data.unsigned()?).ok_or(MALFORMED)?;
     let aggregator = Aggregator::numbered(data.unsigned()?).ok_or(MALFORMED)?;
     let start_ms = data.unsigned()?;
+    // A bucket that has had only NaN gets no result, whatever its state says.
+    let has_samples = version < NAN_VERSION || data.unsigned()? != 0;
     // Redis keeps only what the aggregator needs.
     let mut totals = Accumulator::default();
     totals.count = 1;
@@ -208,7 +214,7 @@ fn read_rule(data: &mut Data<'_>) -> Result<Rule, Error> {
     // Without a previous sample, the next one would count as the bucket's first.
     totals.latest.get_or_insert(Sample { time_ms: start_ms, value: first });
     let bucket = || Bucket { span: buckets.of(start_ms), earlier: totals, newest: None };
-    let open = (start_ms <= MAX_TIME_MS).then(bucket);
+    let open = (has_samples && start_ms <= MAX_TIME_MS).then(bucket);
     Ok(Rule { destination, downsampling: Downsampling { aggregator, buckets }, open })
 }
 
@@ -238,7 +244,8 @@ pub(super) fn build(version: u16, data: &mut Data<'_>) -> Result<Built, Error> {
     let labels = (0..data.unsigned()?).map(|_| Ok((data.string()?, data.string()?)));
     let labels = labels.collect::<Result<Vec<_>, Error>>()?;
     let labels = labels.iter().map(|(name, value)| (&name[..], &value[..])).collect();
-    let rules = (0..data.unsigned()?).map(|_| read_rule(data)).collect::<Result<Vec<_>, _>>()?;
+    let rules = (0..data.unsigned()?).map(|_| read_rule(data, version));
+    let rules = rules.collect::<Result<Vec<_>, _>>()?;
 
     let mut series = Series::new(settings, labels);
     let mut late = 0;
