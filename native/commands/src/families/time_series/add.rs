@@ -270,7 +270,7 @@ fn append_to_each(
     keys: &[Key<'_>],
 ) -> Result<bool, Fault> {
     let triples = args[1..].as_chunks::<3>().0;
-    if Key::may_repeat(keys.iter()) {
+    if Key::any_repeats(keys.iter()) {
         return Ok(false);
     }
     let (lookup, links) = (Lookup::new(ctx), Links::new(ctx));

@@ -99,14 +99,20 @@ pub struct Key<'k> {
 }
 
 impl Key<'_> {
-    /// False if all keys are different. Seldom true otherwise, because it compares their hashes.
-    pub fn may_repeat<'k>(keys: impl Iterator<Item = &'k Key<'k>>) -> bool {
+    /// Whether two of the keys are the same.
+    pub fn any_repeats<'k>(keys: impl Iterator<Item = &'k Key<'k>> + Clone) -> bool {
         let place = |key: &Key<'_>| {
             u64::from(key.hash) << 32 | u64::from(key.shard) << 16 | u64::from(key.space)
         };
-        let mut places: smallvec::SmallVec<[u64; 16]> = keys.map(place).collect();
+        let mut places: smallvec::SmallVec<[u64; 16]> = keys.clone().map(place).collect();
         places.sort_unstable();
-        places.windows(2).any(|pair| pair[0] == pair[1])
+        if places.windows(2).all(|pair| pair[0] != pair[1]) {
+            return false;
+        }
+        // Among 100,000 keys of one shard, two are likely to have the same hash.
+        let mut names: Vec<_> = keys.map(|key| (key.space, key.bytes)).collect();
+        names.sort_unstable();
+        names.windows(2).any(|pair| pair[0] == pair[1])
     }
 
     /// The same bytes in another key space.
@@ -446,5 +452,18 @@ impl Locked<'_, '_> {
     #[inline]
     pub fn format(&self) -> Format {
         self.core().log.format.get()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Key;
+
+    #[test]
+    fn different_keys_with_one_hash_are_no_repeat() {
+        let key = |bytes: &'static [u8]| Key { space: 0, shard: 0, hash: 1, bytes };
+        let keys = [key(b"a"), key(b"b"), key(b"a")];
+        assert!(!Key::any_repeats(keys[..2].iter()));
+        assert!(Key::any_repeats(keys.iter()));
     }
 }

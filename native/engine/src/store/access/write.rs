@@ -357,9 +357,9 @@ impl Locked<'_, '_> {
     ) -> Result<SmallVec<[PriorState; 8]>, WriteError> {
         let (mut old, mut is_cold) = (SmallVec::with_capacity(ops.len()), false);
         // A batch with `updates` has each key once.
-        let may_repeat_key = updates.is_empty()
+        let repeats_key = updates.is_empty()
             && ops.iter().skip(1).any(|op| matches!(op, Op::Patch { .. }))
-            && Key::may_repeat(ops.iter().map(Op::key));
+            && Key::any_repeats(ops.iter().map(Op::key));
         for (number, op) in ops.iter().enumerate() {
             let key = op.key();
             match op {
@@ -369,7 +369,7 @@ impl Locked<'_, '_> {
                 }
                 Op::Patch { delta, .. } => {
                     check_sizes(key.bytes, delta.len() + LEAD_LEN)?;
-                    if may_repeat_key && ops[..number].iter().any(|it| it.has_key(key)) {
+                    if repeats_key && ops[..number].iter().any(|it| it.has_key(key)) {
                         return Err(WriteError::NoObject);
                     }
                 }
