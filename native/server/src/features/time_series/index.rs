@@ -136,6 +136,11 @@ impl Index {
         self.added_since_sweep >= MIN_ADDED_FOR_SWEEP.max(self.len() / 2)
     }
 
+    /// Makes a check of all entries due.
+    pub(super) fn request_sweep(&mut self) {
+        self.added_since_sweep = MIN_ADDED_FOR_SWEEP.max(self.len());
+    }
+
     /// Begins a check of all entries, and returns their keys.
     pub(super) fn begin_sweep(&mut self) -> Vec<Name> {
         self.added_since_sweep = 0;

@@ -140,6 +140,8 @@ impl LabelIndexes {
                 // The next query tries again, and says why it fails.
                 let removed = self.by_db.lock().remove(&db);
                 removed.iter().for_each(|index| index.lock().count_in(None));
+                // The memory that it lacks may belong to deleted series of other databases.
+                self.all().iter().for_each(|(_, index)| index.lock().request_sweep());
             }
         }
     }

@@ -182,6 +182,30 @@ fn the_indexes_of_all_databases_share_half_of_the_budget() {
 }
 
 #[test]
+fn deleted_series_of_another_database_make_room_for_an_index() {
+    let mut store = open_with(SimIo::new(), |options| options.max_memory = 16 << 20);
+    // The test does the thread's work itself.
+    wait_until!(!LabelIndexes::of(&store.server).is_thread_running.swap(true, SeqCst));
+    let work = |store: &Store| LabelIndexes::of(&store.server).work(store.server.engine());
+    // Each index takes about 5 of the 8 MiB.
+    let labels: Vec<String> = (0..100).map(|n| format!("{n} v")).collect();
+    let labels = labels.join(" ");
+    let fill = |store: &mut Store, db: u16| {
+        store.say(&format!("SELECT {db}"));
+        (0..1500).for_each(|n| _ = store.say(&format!("TS.CREATE {n} LABELS n {n} {labels}")));
+    };
+    fill(&mut store, 1);
+    assert_eq!(store.say("TS.QUERYINDEX n=7"), "7");
+    work(&store);
+    (0..1500).for_each(|n| _ = store.say(&format!("DEL {n}")));
+    fill(&mut store, 0);
+    let reply = store.say("TS.QUERYINDEX n=7");
+    assert!(reply.contains("OOM the labels"), "{reply}");
+    work(&store);
+    assert_eq!(store.say("TS.QUERYINDEX n=7"), "7");
+}
+
+#[test]
 fn a_rule_gives_no_access_to_its_other_end() {
     let mut store = store_with(&format!(
         "{WITH_RULE}; TS.ADD raw 1 1; TS.CREATE other LABELS k v own yes; \
