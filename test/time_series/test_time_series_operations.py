@@ -153,6 +153,14 @@ def test_a_promoted_replica_closes_buckets_with_all_their_samples(stack, server)
         assert run(replica.client(), closing) == [[0, "14"]], change
 
 
+def test_a_replica_accepts_a_sample_that_the_results_of_its_write_expire(stack, server):
+    source, replica = start_replica(stack, server)
+    setup = "TS.CREATE s; TS.CREATE d RETENTION 50; TS.CREATERULE s d AGGREGATION sum 10"
+    run(source.client(), f"{setup}; TS.MADD s 1 1 d 5 1 s 100 1 s 200 1")
+    await_copy(source, replica)
+    assert run(replica.client(), "TS.RANGE d - +") == [[100, "1"]]
+
+
 def test_a_replica_has_the_open_buckets_after_random_changes_of_rules(stack, server):
     source, replica = start_replica(stack, server)
     draw, clock, keys = random.Random(seed()), itertools.count(1), list("abcde")

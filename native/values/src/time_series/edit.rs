@@ -147,7 +147,10 @@ impl Editor {
                 let result = rule.result_before(sample).map(Derived::Closed);
                 self.derived.extend(result.map(|it| (rule.destination.clone(), it)));
             }
-            self.take_step(Step::Put(sample, Relation::New))?;
+            // On a replica, later results of the same write may have made the sample expire.
+            let is_derived = self.series.source.is_some();
+            let relation = if is_derived { Relation::Unknown } else { Relation::New };
+            self.take_step(Step::Put(sample, relation))?;
             return Ok(Addition::Stored);
         }
         let policy = policy.or(series.settings.duplicate_policy).unwrap_or(DuplicatePolicy::Block);
