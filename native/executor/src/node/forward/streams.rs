@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use ferric_commands::table::Flag;
+use ferric_commands::table::{Flag, Trait};
 use ferric_resp::Protocol;
 use ferric_sharding::GroupId;
 
@@ -243,6 +243,11 @@ impl Session {
     ) {
         self.mirror(server, stream);
         let round = &self.forward.round;
+        let is_transaction = round.purpose == Purpose::Question(Question::Transaction);
+        if is_transaction && round.commands.iter().any(|(entry, _)| entry.is(Trait::Selects)) {
+            // The session on the leader will no longer have the database that it was sent.
+            stream.mirrored = None;
+        }
         let chosen = stream.link.lanes.choose(self.forward.event_loop, stream.id);
         stream.may_move = chosen.is_some_and(|lane| !Arc::ptr_eq(lane, &stream.lane));
         let mut numbered = None;
@@ -252,7 +257,7 @@ impl Session {
         }
         let is_sent = stream.lane.outbox.push(Message::Run {
             stream: stream.id,
-            is_transaction: round.purpose == Purpose::Question(Question::Transaction),
+            is_transaction,
             is_login: round.purpose == Purpose::Question(Question::Login),
             watch: self.forward.watch,
             timeout_ms: time_until(round.wait.deadline_ms),

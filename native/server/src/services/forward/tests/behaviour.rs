@@ -92,6 +92,14 @@ fn commands_about_a_node_stay_there_also_in_a_transaction() {
 }
 
 #[test]
+fn a_client_returns_to_its_database_after_a_transaction_has_selected_another() {
+    let (mut world, [mut leader, mut client]) = start([0, 1]);
+    assert!(client.run(&mut world, "MULTI; SELECT 1; SET a 1; EXEC").ends_with("; [OK OK]"));
+    assert_eq!(client.run(&mut world, "SELECT 0; SET b 2"), "OK; OK");
+    assert_eq!(leader.run(&mut world, "GET b; SELECT 1; GET a; GET b"), "2; OK; 1; nil");
+}
+
+#[test]
 fn users_and_tokens_work_on_a_follower_at_once() {
     let (mut world, [mut admin, mut user]) = start([1, 2]);
     assert_eq!(admin.run(&mut world, "ACL SETUSER u on >secret +@all ~u:*"), "OK");
