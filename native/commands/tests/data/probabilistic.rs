@@ -83,3 +83,15 @@ fn sketches() {
     assert_eq!(store.run("TDIGEST.RESET td"), "+OK");
     assert_eq!(store.reopened().run("TDIGEST.MAX td"), "$3 nan");
 }
+
+#[test]
+fn few_items_of_a_deep_sketch_are_long_work() {
+    let mut store = Store::new();
+    assert_eq!(store.run("CMS.INITBYDIM sketch 2 20000"), "+OK");
+    assert_eq!(store.run("TOPK.RESERVE top 1 2 20000 0.9"), "+OK");
+    for command in ["CMS.INCRBY sketch", "CMS.QUERY sketch", "TOPK.COUNT top"] {
+        let calls = store.long_calls;
+        assert!(store.run(&format!("{command}{}", " 1".repeat(12))).starts_with('*'), "{command}");
+        assert_eq!(store.long_calls, calls + 1, "{command}");
+    }
+}

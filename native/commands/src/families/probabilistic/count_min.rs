@@ -77,7 +77,7 @@ pub static COMMANDS: &[Command] = &[
     },
 ];
 
-/// Maximum number of counters to sum on a normal scheduler.
+/// Maximum number of counters to use on a normal scheduler.
 const MAX_COUNTERS: usize = 100_000;
 
 const MISSING: Fault = Fault::error("CMS: key does not exist");
@@ -136,6 +136,7 @@ fn incrby(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let mut locked = ctx.access.acquire(&key)?;
     let held = lookup.modify_as::<CountMin>(&mut locked, &key)?.ok_or(MISSING)?;
+    lookup.bound(pairs.len().saturating_mul(held.view.shape.depth as usize), MAX_COUNTERS)?;
     let mut increments = Increments::new(held.view);
     let mut counts = Vec::with_capacity(pairs.len());
     for [item, by] in pairs {
@@ -157,7 +158,9 @@ fn incrby(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 /// `CMS.QUERY key item [item ...]`
 fn query(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(args.len(), MAX_KEYS)?;
+    let lookup = Lookup::new(ctx);
     let counts: Vec<u32> = view::<CountMin, _>(ctx, args[1], MISSING, |held| {
+        lookup.bound(args.len().saturating_mul(held.view.shape.depth as usize), MAX_COUNTERS)?;
         Ok(args[2..].iter().map(|item| held.view.count(item)).collect())
     })?;
     ctx.reply.array(counts.len());

@@ -6,7 +6,7 @@ use ferric_resp::Encoder;
 use ferric_values::ValueChange;
 use ferric_values::numbers::{parse_f64, parse_i64};
 use ferric_values::pattern::is_option;
-use ferric_values::top_k::{Addition, Shape, TopK};
+use ferric_values::top_k::{Addition, Parts, Shape, TopK};
 
 use super::{READ, WRITE, view, wrong_arity};
 use crate::context::{Args, Context};
@@ -190,13 +190,25 @@ fn reply_displaced(reply: &mut Encoder, displaced: &[Option<Option<Arc<[u8]>>>])
     }
 }
 
+/// Looks up each item of a command that only reads.
+fn look_up<R>(
+    ctx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    result: impl Fn(&Parts<'_>, &[u8]) -> R,
+) -> Result<Vec<R>, Fault> {
+    ctx.bound(args.len(), MAX_KEYS / 10)?;
+    let (lookup, items) = (Lookup::new(ctx), &args[2..]);
+    view::<TopK, _>(ctx, args[1], MISSING, |held| {
+        let parts = held.view.parts()?;
+        let steps = parts.shape.depth as usize + parts.shape.kept as usize;
+        lookup.bound(items.len().saturating_mul(steps), MAX_DRAWS)?;
+        Ok(items.iter().map(|item| result(&parts, item)).collect())
+    })
+}
+
 /// `TOPK.QUERY key item [item ...]`
 fn query(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    ctx.bound(args.len(), MAX_KEYS / 10)?;
-    let found: Vec<bool> = view::<TopK, _>(ctx, args[1], MISSING, |held| {
-        let parts = held.view.parts()?;
-        Ok(args[2..].iter().map(|item| parts.contains(item)).collect())
-    })?;
+    let found = look_up(ctx, args, |parts, item| parts.contains(item))?;
     ctx.reply.array(found.len());
     found.into_iter().for_each(|found| ctx.reply.boolean(found));
     Ok(())
@@ -204,11 +216,7 @@ fn query(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `TOPK.COUNT key item [item ...]`
 fn count(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    ctx.bound(args.len(), MAX_KEYS / 10)?;
-    let counts: Vec<u32> = view::<TopK, _>(ctx, args[1], MISSING, |held| {
-        let parts = held.view.parts()?;
-        Ok(args[2..].iter().map(|item| parts.count(item)).collect())
-    })?;
+    let counts = look_up(ctx, args, |parts, item| parts.count(item))?;
     ctx.reply.array(counts.len());
     counts.into_iter().for_each(|count| ctx.reply.integer(count.into()));
     Ok(())
