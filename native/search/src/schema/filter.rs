@@ -1,6 +1,6 @@
 //! `FILTER` of `FT.CREATE`: the condition under which a key is indexed.
 
-use super::Definition;
+use super::{Definition, KeyType};
 use crate::error::{Result, excerpt, invalid};
 use crate::expression::Expression;
 
@@ -28,6 +28,9 @@ impl Filter {
             let property = match definition.field_named(name) {
                 Some(field) => Property::Field(field),
                 None if name == b"__key" => Property::Key,
+                None if definition.key_type() == KeyType::Json => {
+                    return Err(invalid!("FILTER: field `{}` is not in the schema", excerpt(name)));
+                }
                 None => Property::Other(name.to_vec()),
             };
             Ok(properties.iter().position(|known| *known == property).unwrap_or_else(|| {

@@ -37,6 +37,14 @@ fn a_filter_on_json_reads_the_first_value_of_a_field() {
 }
 
 #[test]
+fn a_filter_on_json_is_refused_if_its_field_is_not_in_the_schema() {
+    let mut store = open(SimIo::new());
+    let create = |field| format!("FT.CREATE i ON JSON FILTER exists(@{field}) SCHEMA $.n AS n TAG");
+    assert_eq!(store.say(&create("m")), "FILTER: field `m` is not in the schema");
+    assert_eq!(store.say(&create("__key")), "OK");
+}
+
+#[test]
 fn a_filter_that_fails_is_refused_or_counted() {
     let mut store = open(SimIo::new());
     assert!(store.say("FT.CREATE i FILTER @n> SCHEMA t TAG").starts_with("Syntax error"));
