@@ -20,6 +20,7 @@ use super::{
 };
 use crate::features::search::Building;
 use crate::features::search::Search;
+use crate::features::search::UNCOMMITTED;
 use crate::features::search::creation;
 use crate::features::search::definitions;
 use crate::features::search::definitions::{CORRUPT, StoredIndex, resolve};
@@ -266,22 +267,12 @@ fn delete_documents(ctx: &mut Context<'_, '_>, live: &Arc<LiveIndex>) -> Outcome
 
 /// `FT.INFO index`
 fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let live = find(ctx, args, args[1])?.ok_or(Fault::error(UNKNOWN_INDEX))?;
-    let (request, now_ms) = (view_request(ctx, DEFAULT_TIMEOUT), ctx.now_ms());
-    let is_part = replies_with_part(ctx);
-    let write = |index: &Index, now_ms, progress, reply: &mut Encoder| -> Outcome {
-        if !is_part {
-            index.write_info(&live.name, now_ms, progress, reply);
-            return Ok(());
-        }
-        // The node that merges the parts does not know which index an alias stands for.
-        if live.name != args[1] {
-            reply.array(2);
-            reply.bulk(&live.name);
-        }
-        reply.bulk(&index.info_part(now_ms, progress).map_err(|it| it.to_string())?);
-        Ok(())
+    let live = match find(ctx, args, args[1]) {
+        Err(fault) if fault == UNCOMMITTED => return info_before_commit(ctx, args),
+        found => found?.ok_or(Fault::error(UNKNOWN_INDEX))?,
     };
+    let (request, now_ms) = (view_request(ctx, DEFAULT_TIMEOUT), ctx.now_ms());
+    let write = info_writer(&live.name, args[1], replies_with_part(ctx));
     let (done, reply) = (Progress { indexing: false, fraction: 1.0 }, &mut *ctx.reply);
     let written =
         live.view(ctx.access, request, |view| Ok(write(view.index, view.now_ms(), done, reply)?));
@@ -301,6 +292,38 @@ fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let written = live.peek(ctx.access, |index| write(index, now_ms, progress, ctx.reply));
     // The indexer may need a shard that this transaction has.
     written.unwrap_or_else(|_| Err(wait_for_build(ctx, &live, time::now() + INFO_RETRY_DELAY)))
+}
+
+/// Describes an index that the open transaction has created or altered. Its build has not begun.
+fn info_before_commit(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let indexes = definitions::read(ctx.access)?;
+    let stored = resolve(&indexes, ctx.db, args[1]).ok_or(Fault::error(UNKNOWN_INDEX))?;
+    let definition = stored.parse()?;
+    permit(ctx, args, &definition, false)?;
+    let write = info_writer(&stored.name, args[1], replies_with_part(ctx));
+    let now_ms = ctx.now_ms();
+    write(&Index::new(definition), now_ms, Progress { indexing: true, fraction: 0.0 }, ctx.reply)
+}
+
+/// A function that writes the reply of FT.INFO, or this group's part of it.
+fn info_writer(
+    name: &[u8],
+    requested_name: &[u8],
+    is_part: bool,
+) -> impl Fn(&Index, u64, Progress, &mut Encoder) -> Outcome {
+    move |index: &Index, now_ms: u64, progress: Progress, reply: &mut Encoder| -> Outcome {
+        if !is_part {
+            index.write_info(name, now_ms, progress, reply);
+            return Ok(());
+        }
+        // The node that merges the parts does not know which index an alias stands for.
+        if name != requested_name {
+            reply.array(2);
+            reply.bulk(name);
+        }
+        reply.bulk(&index.info_part(now_ms, progress).map_err(|it| it.to_string())?);
+        Ok(())
+    }
 }
 
 /// `FT._LIST`

@@ -78,6 +78,22 @@ fn a_query_in_a_transaction_sees_its_writes() {
 }
 
 #[test]
+fn an_index_is_described_in_the_transaction_that_creates_or_alters_it() {
+    let mut store = with_index();
+    for (lines, start) in [
+        ("FT.CREATE j SCHEMA new TAG; FT.INFO j", "OK index_name j "),
+        ("FT.ALTER i SCHEMA ADD new TAG; FT.ALIASADD a i; FT.INFO a", "OK OK index_name i "),
+    ] {
+        let replies = store.exec(lines);
+        assert!(replies.starts_with(start), "{replies}");
+        for part in ["identifier new", "num_docs 0", "indexing 1"] {
+            assert!(replies.contains(part), "{part}: {replies}");
+        }
+    }
+    assert_eq!(store.found("-@new:{x}"), "d:1 d:2");
+}
+
+#[test]
 fn writes_of_a_transaction_that_is_rolled_back_leave_the_index() {
     let mut store = with_index();
     // The replies exceed this limit after the query, which discards the transaction.
