@@ -416,6 +416,18 @@ mod tests {
     }
 
     #[test]
+    fn used_cells_include_the_changes_of_a_draft() {
+        let mut cells = Cells::new(2 * CHUNK + 10);
+        [1, 3, 2 * CHUNK + 9].into_iter().for_each(|cell| cells.set(cell, [1]));
+        let mut draft = Draft::<1>::new(cells.view());
+        for (cell, value) in [(1, 0), (2, 1), (3, 2), (CHUNK, 1)] {
+            draft.set(cell, [value]);
+        }
+        let used = [0, 1, 2].map(|chunk| draft.used_cells(chunk));
+        assert_eq!(used, [vec![2, 3], vec![CHUNK], vec![2 * CHUNK + 9]]);
+    }
+
+    #[test]
     fn zeros_take_no_space() {
         let mut cells = Cells::new(100 << 20);
         assert!(image(&cells, usize::MAX).len() < 8 && cells.heap_bytes() < 1024);

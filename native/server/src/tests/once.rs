@@ -310,6 +310,14 @@ fn a_reply_that_is_too_large_changes_nothing() {
 }
 
 #[test]
+fn vrandmember_stops_drawing_when_its_reply_is_refused() {
+    let mut fixture = Fixture::new();
+    fixture.feed(&encode(&[b"VADD", b"v", b"VALUES", b"1", b"1", &vec![b'x'; 10_000]]));
+    // All of these draws would exceed the command's own limit, which has another error.
+    expect_error(&mut fixture, "ONCE a 60 VRANDMEMBER v -100000", "more than 1 MiB");
+}
+
+#[test]
 fn the_limit_refuses_only_new_ids_until_raised_or_flushed() {
     let mut fixture = Fixture::new();
     fixture.run("CONFIG SET once-max-ids 2");

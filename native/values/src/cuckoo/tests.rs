@@ -163,3 +163,17 @@ proptest! {
         let _ = dump::from_header(&header);
     }
 }
+
+#[test]
+fn compacting_passes_over_the_chunks_that_were_never_written() {
+    // Far more than a filter may have, so that reading each slot would take minutes.
+    const LAYER_BYTES: usize = 1 << 32;
+    let filter = filter(64, 2, 20, 1);
+    let mut parts = filter.view().parts().expect("well formed");
+    parts.layers.push(crate::cells::View::zeros(LAYER_BYTES));
+    let mut edit = Edit::new(parts);
+    assert_eq!(edit.insert(b"item"), Inserted::Yes);
+    edit.compact_all();
+    assert!(edit.contains(b"item"));
+    assert_eq!(edit.into_delta().map(|delta| delta[0]), Some(SHRINK));
+}

@@ -234,3 +234,18 @@ fn a_sparse_filter_stays_small_on_a_standby() {
         assert!(copy < original + (64 << 10), "{key}: {copy} bytes for {original}");
     }
 }
+
+#[test]
+fn a_short_vector_set_is_sent_without_the_matrix_of_reduce() {
+    // A vector has 4 KiB, and the matrix 256 KiB.
+    let add = |n: u32| format!("VADD v REDUCE 64 FP32 {n:04096} e{n}");
+    let (source, standby, _) = pair("PING", "PING");
+    let before = standby.until(|_| true).offset;
+    (1..3).for_each(|n| pass(&source, &standby, &add(n)));
+    for change in ["VSETATTR v e1 {}", "VREM v e2", "COPY v copy", "PING"] {
+        pass(&source, &standby, change);
+    }
+    let sent_bytes = standby.until(|_| true).offset - before;
+    assert!(sent_bytes < 64 << 10, "{sent_bytes}");
+    assert_equal(&source, &standby);
+}
