@@ -270,6 +270,7 @@ defmodule FerricStore.Cluster do
   @doc """
   Lets this node count toward a majority although its data directory is a copy, and some voters are
   missing. Acknowledged writes can be lost, so it only reports that unless `force: true`.
+  It fails if the node's status does not show the acceptance within 10 seconds.
   """
   @spec accept_copy(keyword()) :: outcome()
   def accept_copy(options \\ []),

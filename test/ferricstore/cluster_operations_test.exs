@@ -188,6 +188,18 @@ defmodule FerricStore.ClusterOperationsTest do
     assert Recovery.report_acceptance(status("b", []), & &1) == :ok
   end
 
+  test "the wait for an accepted copy ends with an error that names the remedy" do
+    copy = status("b", copy: true, can_vote: false)
+    assert Recovery.await_acceptance(fn -> copy end, 1) == copy
+    assert {:error, reason} = Recovery.report_acceptance(copy, &flunk/1)
+    assert reason =~ "still counts as a copy after 10 s. Restart it"
+
+    accepted = status("b", copy: false)
+    for next <- [copy, accepted], do: send(self(), {:status, next})
+    read = fn -> receive do: ({:status, next} -> next) end
+    assert Recovery.await_acceptance(read, 60_000) == accepted
+  end
+
   test "a leader that cannot be removed keeps its leadership" do
     [up, down] = for silent <- [false, true], do: [replica: %{silent: silent}]
     removal = &Membership.check_leader_removal(status("a", &1), fn peer -> peer.name == "b" end)

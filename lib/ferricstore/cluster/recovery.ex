@@ -9,6 +9,7 @@ defmodule FerricStore.Cluster.Recovery do
 
   # In milliseconds.
   @interval 100
+  @acceptance_timeout 10_000
 
   @doc "See `FerricStore.Cluster.recover/1`."
   @spec recover(keyword()) :: Cluster.outcome()
@@ -57,21 +58,28 @@ defmodule FerricStore.Cluster.Recovery do
 
   defp accept(progress) do
     case Native.cluster_run(Cluster.node(), :accept_copy) do
-      :ok -> report_acceptance(await_acceptance(), progress)
+      :ok -> report_acceptance(await_acceptance(&Cluster.status/0, @acceptance_timeout), progress)
       {_refused, reason} -> {:error, reason}
     end
   end
 
-  # The thread that has just accepted the copy publishes that with its next status.
-  defp await_acceptance do
-    with %{copy: true} <- Cluster.status() do
+  @doc "Returns the first status that shows no copy, or the last one after `timeout` milliseconds."
+  @spec await_acceptance((() -> map() | nil), integer()) :: map() | nil
+  def await_acceptance(status, timeout) do
+    with %{copy: true} when timeout > 0 <- status.() do
       Process.sleep(@interval)
-      await_acceptance()
+      await_acceptance(status, timeout - @interval)
     end
   end
 
   @doc "Says whether accepting its copy has given the node with this status a vote."
   @spec report_acceptance(map() | nil, (String.t() -> any())) :: Cluster.outcome()
+  def report_acceptance(%{copy: true}, _progress) do
+    {:error,
+     "the acceptance is saved, but this node still counts as a copy after " <>
+       "#{div(@acceptance_timeout, 1000)} s. Restart it, and check `cluster status`"}
+  end
+
   def report_acceptance(%{can_vote: true}, progress) do
     progress.("this node now counts toward a majority")
     :ok
