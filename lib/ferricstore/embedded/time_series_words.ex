@@ -90,7 +90,9 @@ defmodule FerricStore.Embedded.TimeSeriesWords do
   defp values(nil), do: ""
   defp values([]), do: raise(ArgumentError, "a filter cannot have an empty list of values")
   defp values(values) when is_list(values), do: "(#{Enum.map_join(values, ",", &value/1)})"
-  defp values(value), do: value(value)
+
+  # The store skips every `=` between a label and its value, but not those in a list.
+  defp values(value), do: with("=" <> _ = text <- value(value), do: "(#{text})")
 
   # Filters have no escapes, so these would change the meaning of one.
   defp label(label), do: literal(label, ~r/\A\z|=|!\z/, "label")

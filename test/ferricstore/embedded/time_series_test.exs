@@ -177,7 +177,7 @@ defmodule FerricStore.Embedded.TimeSeriesTest do
     end
 
     test "never read the value of a pair as syntax" do
-      values = ["a=b", "a!=b", "!", "two words", ~s("quoted"), <<255>>]
+      values = ["a=b", "=a=b", "=", "a!=b", "!", "two words", ~s("quoted"), <<255>>]
       for value <- values, do: :ok = FerricStore.ts_create(value, labels: [name: value])
 
       for value <- values,
