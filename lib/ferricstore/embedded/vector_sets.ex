@@ -272,6 +272,8 @@ defmodule FerricStore.Embedded.VectorSets do
   defp nearest_first(reply) do
     reply
     |> Enum.map(fn {name, details} -> List.to_tuple([name | List.wrap(details)]) end)
+    # The store orders equal scores by name.
+    |> Enum.sort()
     |> Enum.sort_by(&elem(&1, 1), :desc)
   end
 end

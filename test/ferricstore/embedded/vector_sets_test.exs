@@ -76,6 +76,12 @@ defmodule FerricStore.Embedded.VectorSetsTest do
       assert query.(withattribs: true) == for({name, _, text} <- both, do: {name, text})
     end
 
+    test "orders equal scores by name in each of its forms" do
+      for name <- 10..59, do: FerricStore.vadd("s", [1, 0], name)
+      query = &FerricStore.vsim("s", [1, 0], [count: 50] ++ &1)
+      assert Enum.map(query.(withscores: true), &elem(&1, 0)) == query.([])
+    end
+
     test "limits its results by count, filter and epsilon" do
       [first | _] = names = fill_arc()
       query = &FerricStore.vsim("arc", {:element, first}, &1)
