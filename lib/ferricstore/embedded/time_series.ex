@@ -85,7 +85,8 @@ defmodule FerricStore.Embedded.TimeSeries do
 
     * `:retention` - samples expire when they are this much older than the newest. Defaults to 0,
       which keeps them all
-    * `:labels` - a map or keyword list, by which `ts_queryindex/2` and others find the series
+    * `:labels` - a map or keyword list, by which `ts_queryindex/2` and others find the series. A
+      label `retention` or `timestamp` with a whole number raises if it would be read as that option
     * `:duplicate_policy` - what happens to a second sample with the same timestamp: `:block`, the
       default, refuses it; `:first`, `:last`, `:min` and `:max` keep that value; `:sum` adds them
     * `:ignore` - `{time, difference}`. With the policy `:last`, a sample is dropped if it follows

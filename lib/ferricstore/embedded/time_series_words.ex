@@ -9,6 +9,9 @@ defmodule FerricStore.Embedded.TimeSeriesWords do
   @flags %{latest: "LATEST", empty: "EMPTY", exclude_empty: "EXCLUDEEMPTY", debug: "DEBUG"}
   @plain ~w(encoding chunk_size duplicate_policy on_duplicate count max_count values)a
 
+  # As Redis does, the store finds a missing option among the labels. These two would lose samples.
+  @read_from_labels [:retention, :timestamp]
+
   # The other aggregators have the names of their atoms.
   @aggregators %{
     count_nan: "countNaN",
@@ -31,7 +34,21 @@ defmodule FerricStore.Embedded.TimeSeriesWords do
     {[], target} = Argument.options(others, allowed)
     present = Map.new(given ++ Enum.filter(Enum.reverse(own), &elem(&1, 1)))
     names = Enum.filter(order, &is_map_key(present, &1))
-    {Enum.flat_map(names, &words(&1, present[&1])), target}
+    words = Enum.flat_map(names, &words(&1, present[&1]))
+    if labels = present[:labels], do: check_labels!(labels, order -- names)
+    {words, target}
+  end
+
+  defp check_labels!(labels, missing) do
+    for option <- @read_from_labels,
+        option in missing,
+        {name, value} <- labels,
+        String.downcase(Argument.to_binary(name), :ascii) == Atom.to_string(option),
+        Argument.to_binary(value) =~ ~r/\A\d+\z/ do
+      raise ArgumentError,
+            "the label #{inspect(name)} would also set the option #{inspect(option)}. " <>
+              "Rename the label, or give that option too"
+    end
   end
 
   @doc "The argument for a timestamp, or for an end of a range."

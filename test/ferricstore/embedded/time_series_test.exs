@@ -225,6 +225,19 @@ defmodule FerricStore.Embedded.TimeSeriesTest do
         do: assert(assert_raise(ArgumentError, call).message =~ message)
   end
 
+  test "a label does not become a missing option" do
+    for call <- [
+          fn -> FerricStore.ts_create("a", labels: [retention: 30]) end,
+          fn -> FerricStore.ts_alter("a", labels: %{"Retention" => "30"}) end,
+          fn -> FerricStore.ts_incrby("a", 1, labels: [timestamp: 5]) end
+        ],
+        do: assert_raise(ArgumentError, ~r/would also set the option/, call)
+
+    :ok = FerricStore.ts_create("a", retention: 0, labels: [retention: 30, timestamp: 5])
+    :ok = FerricStore.ts_create("b", labels: [retention: "30d"])
+    for key <- ~w(a b), do: assert(FerricStore.ts_info(key)["retentionTime"] == 0)
+  end
+
   test "a store's module takes composite keys, and wraps the error of each sample" do
     :ok = Bound.ts_create({:room, 1})
     samples = [{{:room, 1}, {5, 1}}, {{:room, 1}, {5, 2}}]
