@@ -8,7 +8,7 @@ import { Console } from "./pages/console.jsx";
 import { Indexes } from "./pages/indexes.jsx";
 import { Keys } from "./pages/keys.jsx";
 import { Clients, SlowLog, Users } from "./pages/lists.jsx";
-import { Nodes } from "./pages/nodes.jsx";
+import { Nodes, NoLeader } from "./pages/nodes.jsx";
 import { Overview } from "./pages/overview.jsx";
 import { TopKeys } from "./pages/top-keys.jsx";
 import { Problem, submitted } from "./parts/basics.jsx";
@@ -80,6 +80,7 @@ function Dashboard({ user, logOut }) {
   const [name, query] = useHash().slice(1).split("?");
   const [current, , Page] = PAGES.find(([own]) => own === name) ?? PAGES[0];
   const { data, error } = useLoaded(nextHistory, 1000);
+  const cluster = data?.figures.cluster;
   useEffect(() => {
     if (error?.status === 401) logOut();
   });
@@ -102,6 +103,7 @@ function Dashboard({ user, logOut }) {
       </header>
       <main>
         <Problem error={error ?? (data && trouble(data.figures))} />
+        {!error && cluster?.standing === "seeking" && <NoLeader problem={cluster.problem} />}
         {data && <Page {...data} query={new URLSearchParams(query)} />}
       </main>
     </>

@@ -6,7 +6,7 @@ import { readFile } from "node:fs/promises";
 import { after, afterEach, test } from "node:test";
 import { chromium } from "playwright-core";
 
-const { CHROMIUM, TOOL, LEADER_URL, FOLLOWER_URL, FERRICSTORE_PASSWORD, SCREENSHOTS } = process.env;
+const { CHROMIUM, TOOL, LEADER_URL, FOLLOWER_URL, FOLLOWER_PIDS, FERRICSTORE_PASSWORD, SCREENSHOTS } = process.env;
 const MARKUP = "<img src=x onerror=alert(1)>";
 
 /** A command that makes a key, and something that its viewer has to show. */
@@ -716,6 +716,37 @@ test("a token logs in until it is revoked", async () => {
   await shows(page, "Garbage");
   cli(`FERRICSTORE.TOKEN REVOKE ${token}`);
   await page.getByLabel("Password").waitFor();
+});
+
+// This comes late, because another node may lead afterwards.
+test("every page says that the majority is lost, until it is back", async (context) => {
+  const signal = (name) => {
+    for (const pid of FOLLOWER_PIDS.split(" ")) process.kill(Number(pid), name);
+  };
+  const notices = page.getByRole("alert").filter({ hasText: /no majority|cannot serve/ });
+  await page.setViewportSize({ width: 1280, height: 860 });
+  await logIn("", FERRICSTORE_PASSWORD);
+  await shows(page, "Garbage");
+  assert.equal(await notices.count(), 0);
+
+  context.after(() => signal("SIGCONT"));
+  signal("SIGSTOP");
+  // The node steps down, and a login then waits for a leader for four of this check's long election timeouts.
+  await notices.getByText("The cluster has no majority: 1 of 3 voters").waitFor({ timeout: 180_000 });
+  await shows(notices, "start the missing voters");
+  await screenshot("no-majority");
+  for (const name of await page.getByRole("navigation").getByRole("link").allInnerTexts()) {
+    await follow(name);
+    await page.locator("nav [aria-current]", { hasText: name }).waitFor();
+    await shows(notices, "no majority");
+  }
+  await follow("Nodes");
+  await shows(card("Nodes"), "has no majority");
+
+  signal("SIGCONT");
+  await notices.waitFor({ state: "detached" });
+  await shows(card("Nodes"), "tolerates 1 more failure");
+  assert.equal(await notices.count(), 0);
 });
 
 test("no script has failed, and nothing came from elsewhere", () => assert.deepEqual(wrong, []));

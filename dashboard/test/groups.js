@@ -61,5 +61,6 @@ test("a group that is down is marked, and shows no stale figures", async () => {
   assert.match(await cells(1), /^8192\|8192-16383\|\|\|\|\w+_2@[\d.]+\|UNREACHABLE/);
   const region = (name) => page.getByRole("region", { name, exact: true });
   await region("Nodes of group 8192").getByText("UNREACHABLE").waitFor();
+  await region("Nodes of group 8192").getByText("This group has no majority: 0 of 1").waitFor();
   assert.match(await region("Faults").innerText(), /Group 8192: no leader answers\nNext: start/);
 });

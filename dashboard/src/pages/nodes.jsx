@@ -12,9 +12,9 @@ export function Nodes({ figures: { cluster, node, version, uptime_ms, durability
   const { data, error } = useLoaded(api.nodes, PAUSE_MS);
   const single = [{ name: node, role: "single server", version }];
   const others = data?.groups?.filter(({ own }) => own !== "true") ?? [];
-  const isSharded = others.length > 0 || data?.groups?.some(({ slot_count, split }) => slot_count < 16384 || split);
+  const isSharded = hasGroups(data);
   const note = cluster
-    ? data && tolerance(isSharded ? "This node's group" : "The cluster", data)
+    ? data && tolerance(ownSubject(data), data)
     : "This is a single server. Set FERRICSTORE_CLUSTER_NODES to run a cluster.";
   return (
     <>
@@ -55,8 +55,38 @@ export function Nodes({ figures: { cluster, node, version, uptime_ms, durability
   );
 }
 
-const tolerance = (subject, { tolerated_failures: failures }) =>
+const hasGroups = (report) =>
+  report?.groups?.some(({ own, slot_count, split }) => own !== "true" || slot_count < 16384 || split);
+
+const ownSubject = (report) => (hasGroups(report) ? "This node's group" : "The cluster");
+
+/** Says so if too few of these nodes answer to elect a leader. A leader may reach nodes that this one cannot. */
+function missingMajority(subject, nodes) {
+  if (nodes.some(({ role }) => role === "leader")) return undefined;
+  const voters = nodes.filter(({ voter }) => voter === "true");
+  const available = voters.filter(({ role }) => role === "follower").length;
+  if (2 * available > voters.length) return undefined;
+  return `${subject} has no majority: ${available} of ${voters.length} voters available from here.`;
+}
+
+const tolerance = (subject, { nodes, tolerated_failures: failures }) =>
+  missingMajority(subject, nodes) ??
   `${subject} tolerates ${failures || "no"} more ${failures === 1 ? "failure" : "failures"}.`;
+
+/** For the top of every page, while this node knows no leader. Only the other nodes can tell why. */
+export function NoLeader({ problem }) {
+  const { data } = useLoaded(api.nodes, PAUSE_MS);
+  const missing = data?.nodes && missingMajority(ownSubject(data), data.nodes);
+  if (!missing) return <Problem error={`This node cannot serve reads or writes: ${problem ?? "it has no leader"}.`} />;
+  const group = data.groups.find(({ own }) => own === "true")?.id ?? null;
+  const remedy = data.faults.find((fault) => fault.kind === "no_leader" && fault.group === group)?.remedy;
+  return (
+    <p class="problem" role="alert">
+      <b>{missing}</b> Reads and writes are refused.
+      {remedy && <> Next: {withCommands(remedy)}.</>}
+    </p>
+  );
+}
 
 /** The server puts commands in backticks. */
 const withCommands = (text) => text.split("`").map((part, at) => (at % 2 ? <code key={at}>{part}</code> : part));
