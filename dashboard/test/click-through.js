@@ -607,6 +607,23 @@ test("a vector set lists its elements in pages, and the nearest neighbors of one
   await card("Neighbors").waitFor({ state: "detached" });
 });
 
+test("long attributes of a vector set are not decoded again at each render", async () => {
+  await open("essays", ...["a", "b"].map((name) => `VADD essays VALUES 1 1 ${name} SETATTR ${name.repeat(5000)}`));
+  await press("Neighbors", row("aaa…"));
+  await shows(card("Neighbors"), "bbb…");
+  await page.evaluate(() => {
+    const { decode } = TextDecoder.prototype;
+    window.longestDecoded = 0;
+    TextDecoder.prototype.decode = function (bytes) {
+      window.longestDecoded = Math.max(window.longestDecoded, bytes.length);
+      return decode.call(this, bytes);
+    };
+  });
+  await press("Close", card("Neighbors"));
+  await card("Neighbors").waitFor({ state: "detached" });
+  assert.ok((await page.evaluate(() => window.longestDecoded)) < 5000);
+});
+
 async function downloaded() {
   const [file] = await Promise.all([page.waitForEvent("download"), press("Download")]);
   return readFile(await file.path());

@@ -23,7 +23,7 @@ export function VectorSet({ db, name, loaded, view, setView }) {
   );
   const described = ([element, attributes]) => [
     <Name key="name" bytes={element} />,
-    brief(attributes),
+    attributes,
     <button key="choose" type="button" class="small" onClick={() => setView({ ...view, element })}>
       Neighbors
     </button>,
@@ -52,7 +52,7 @@ export function VectorSet({ db, name, loaded, view, setView }) {
   );
 }
 
-/** A page of the elements that begin with `prefix`, with their attributes. */
+/** A page of the elements that begin with `prefix`. Their attributes are cut here, because each second renders them. */
 async function readElements(db, key, prefix, cursor) {
   // UTF-8 has no byte 255, so the last one has a successor.
   const end = prefix ? `(${prefix.slice(0, -1)}${String.fromCharCode(prefix.charCodeAt(prefix.length - 1) + 1)}` : "+";
@@ -64,7 +64,7 @@ async function readElements(db, key, prefix, cursor) {
   const failure = attributes.find((reply) => reply instanceof Error);
   if (failure) throw failure;
   return {
-    rows: names.map((element, at) => [element, attributes[at]]),
+    rows: names.map((element, at) => [element, brief(attributes[at])]),
     next: names.length === PAGE && `(${names.at(-1)}`,
   };
 }
@@ -83,7 +83,8 @@ async function readNeighbors(db, key, element, filter) {
   // One more, since the element finds itself unless the filter excludes it.
   const options = ["COUNT", NEIGHBORS + 1, "WITHSCORES", "WITHATTRIBS", ...(filter ? ["FILTER", filter] : [])];
   const found = await command(["VSIM", key, "ELE", element, ...options], db);
-  const hits = Array.from({ length: found.length / 3 }, (_, at) => found.slice(3 * at, 3 * at + 3));
+  const hit = (_, at) => [found[3 * at], found[3 * at + 1], brief(found[3 * at + 2])];
+  const hits = Array.from({ length: found.length / 3 }, hit);
   const vector = await command(["VEMB", key, element], db);
   return { vector, hits: hits.filter(([other]) => other !== element).slice(0, NEIGHBORS) };
 }
