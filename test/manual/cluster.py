@@ -82,7 +82,9 @@ def runbook(network: Network, pages: dict[str, Page]) -> None:
 
     nodes[2].erase()
     nodes[2].start()
-    shell.run(*page.section("Replace a node"))
+    [replace] = page.section("Replace a node")
+    shell.expect(replace.text.replace(nodes[2].name, nodes[1].name), "nothing to replace")
+    shell.expect(replace, "is a voter and has all data")
     expect_service(nodes)
 
     add_and_remove(page, nodes[0], Node(network, pages))

@@ -36,14 +36,28 @@ defmodule FerricStore.Cluster.Membership do
   @doc "See `FerricStore.Cluster.replace/2`."
   @spec replace(String.t(), keyword()) :: Cluster.outcome()
   def replace(given, options) do
-    drive(options, fn leader ->
-      with {:ok, name} <- member_name(leader, given) do
+    with {:ok, name} <- drive(options, &node_to_replace(&1, given)) do
+      drive(options, fn leader ->
         case Enum.find(leader.peers, &(&1.name == name)) do
           nil -> {:done, "#{name} is the leader and has its data; there is nothing to replace"}
           peer -> join(leader, peer, {:replace, name})
         end
+      end)
+    end
+  end
+
+  # A healthy node is no error, because an interrupted command may be run again. But it may be the
+  # wrong node, so the outcome must not read like a replacement.
+  defp node_to_replace(leader, given) do
+    with {:ok, name} <- member_name(leader, given) do
+      with %{} = peer <- Enum.find(leader.peers, &(&1.name == name)),
+           {:ok, %{problem: nil, id: id}} <- probe(peer),
+           true <- Enum.any?(leader.members, &(&1.id == id and &1.voter)) do
+        {:done, "#{name} has its data; there is nothing to replace. See `cluster status`"}
+      else
+        _other -> {:value, name}
       end
-    end)
+    end
   end
 
   @doc "See `FerricStore.Cluster.remove/2`."

@@ -15,6 +15,8 @@ use crate::{EXIT_OK, EXIT_PROBLEM, Outcome};
 const START_MARK: &str = "===== LOGGING STARTED";
 const READY: &str = "is ready: listening on ";
 const REFUSAL: &str = "FerricStore cannot start: ";
+/// A node says this if it starts only once an operator has added or replaced it.
+const AWAITS_OPERATOR: &str = "this node has no cluster yet: peer ";
 /// Recovery may take longer; the command then returns while the server continues to start.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -62,14 +64,9 @@ pub(crate) fn run() -> Outcome<u8> {
         let runs = process::with_arguments(|it| it.contains(&&*pipe)).next().is_some();
         let text = read_log(&log);
         let text = since(&earlier, &text);
-        if let Some(start) = text.find(REFUSAL)
-            && let Some((line, _)) = text[start..].split_once('\n')
-        {
-            super::report(line.trim_end());
-            return Ok(EXIT_PROBLEM);
-        }
-        if text.contains(READY) {
-            return Ok(EXIT_OK);
+        if let Some((status, line)) = outcome(text) {
+            line.into_iter().for_each(super::report);
+            return Ok(status);
         }
         misses = if runs { 0 } else { misses + 1 };
         if misses > MAX_MISSES {
@@ -78,6 +75,19 @@ pub(crate) fn run() -> Outcome<u8> {
     }
     eprintln!("FerricStore is still starting; see its log in {}", log.display());
     Ok(EXIT_OK)
+}
+
+/// The exit status and the line to report, once the log shows that waiting is of no use.
+fn outcome(text: &str) -> Option<(u8, Option<&str>)> {
+    let line_from = |start| Some(text[text.find(start)?..].split_once('\n')?.0.trim_end());
+    if let Some(line) = line_from(REFUSAL) {
+        return Some((EXIT_PROBLEM, Some(line)));
+    }
+    if text.contains(READY) {
+        return Some((EXIT_OK, None));
+    }
+    let advice = line_from(AWAITS_OPERATOR).filter(|line| line.contains("`cluster replace "))?;
+    Some((EXIT_OK, Some(advice)))
 }
 
 /// The generations of the log, oldest first. `run_erl` keeps five of 100 kB each.
@@ -102,6 +112,15 @@ fn since<'t>(earlier: &str, text: &'t str) -> &'t str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_that_waits_for_an_operator_is_not_waited_for() {
+        let advice =
+            format!("{AWAITS_OPERATOR}a already belongs to a cluster; run `cluster replace b`");
+        assert_eq!(outcome(&format!("[notice] {advice}\r\n")), Some((EXIT_OK, Some(&*advice))));
+        assert_eq!(outcome(&advice), None);
+        assert_eq!(outcome(&format!("{AWAITS_OPERATOR}a cannot be reached\n")), None);
+    }
 
     #[test]
     fn the_outcome_of_an_earlier_start_is_ignored() {
