@@ -82,8 +82,8 @@ def restore_groups(network: Network, pages: dict[str, Page]) -> None:
         node.configure("export FERRICSTORE_CLUSTER_BOOTSTRAP=off")
 
     restore = 'bin/ferricstore restore "$FERRICSTORE_ARCHIVE" /restored'
-    copy_0, copy_1, meet, status, takeover = pages["restore"].section("Start a sharded cluster")
-    takeover_0 = takeover.text.replace("USE 1", "USE 0")
+    steps = pages["restore"].section("Start a sharded cluster")
+    copy_0, copy_1, meet, status, takeover_0, takeover = steps
     shell.run(f"{restore} --to '{right_time}'", copy_0)
     transfer(first[0], "restored/group-1", second[0], "restored/group-1")
     second[0].shell.run(copy_1)

@@ -77,8 +77,12 @@ fn writes_as_copy(data: &Path, all: &[History]) -> bool {
 }
 
 pub(super) fn not_the_owner(subject: &'static str) -> Finding {
-    Finding::new(subject, "this store is a copy, a backup or a restore, and not the owner")
-        .advise(&format!("If it replaces the original, run `ferricstore cli {TAKE_OVER_COMMAND}`."))
+    Finding::new(subject, "this store is a copy, a backup or a restore, and not the owner").advise(
+        &format!(
+            "If it replaces the original, run `ferricstore cli {TAKE_OVER_COMMAND}`. With several \
+             groups, send `FERRICSTORE.GROUP USE ID` before it, on the same connection."
+        ),
+    )
 }
 
 fn verification(history: &History, now_ms: u64) -> Finding {

@@ -243,7 +243,7 @@ fn execute_one(
         );
     }
     text += &format!(
-        "A server on it leaves the archive to its owner. If it replaces that one, run \
+        "A server on this directory does not own the archive. If it replaces the original, run \
          {TAKE_OVER_COMMAND} on it\n"
     );
     let status = print(&text, if summary.is_incomplete { EXIT_PROBLEM } else { EXIT_OK });
