@@ -92,6 +92,12 @@ def troubleshooting(network: Network, pages: dict[str, Page]) -> None:
     _, report = shell.wait()
     assert "disk limit" in report, report
 
+    page = pages["slow-writes"]
+    shell.run("redis-cli -e SET key value")
+    [phases] = page.section("See where the time goes")
+    shell.expect(phases, 'phase="committing"')
+    shell.run(*page.section("Look for slow commands"), *page.section("Check the disk"))
+
 
 def damage(network: Network, pages: dict[str, Page]) -> None:
     page = pages["damage"]
