@@ -46,9 +46,9 @@ pub(crate) fn build(
         built.map_err(|_| connection::invalid(provider, INVALID_KEY))?
     } else if options.connection.instance_credentials {
         let host = variable("GCE_METADATA_HOST");
-        let unsigned = transport.clone();
+        let issuer = transport.for_credentials();
         let tokens = Renewable::new(move || {
-            let tokens = metadata::Tokens::new(unsigned.clone(), host.clone());
+            let tokens = metadata::Tokens::new(issuer.clone(), host.clone());
             Ok(Arc::new(tokens) as GcpCredentialProvider)
         })?;
         // The transport replaces it. The library's option to skip signatures misses uploads.

@@ -1,5 +1,6 @@
-//! What all providers do when the bucket or the token service answers 401.
+//! What all providers do when a token is refused, or cannot be had.
 
+use std::net::TcpListener;
 use std::sync::Arc;
 
 use ferric_bucket::{Bucket, Error, Provider};
@@ -65,5 +66,16 @@ fn a_lasting_401_is_a_refusal_after_a_few_attempts() {
             assert!(matches!(&error, Error::Refused(it) if it.contains("HTTP 401")), "{error:?}");
             assert!(heads.try_iter().count() <= 3, "{provider:?}");
         }
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_silent_token_service_is_named() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let silent = format!("http://{}", listener.local_addr().unwrap());
+    for provider in PROVIDERS {
+        let error = open_at(provider, &serve_in_turn(&[OK]).0, &silent).get("a").unwrap_err();
+        assert!(error.to_string().contains("does not answer"), "{provider:?}: {error}");
     }
 }
