@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use ferric_engine::io::sim::SimIo;
-use ferric_engine::{Durability, Engine, Missing, Options};
+use ferric_engine::{Clock, Durability, Engine, ManualClock, Missing, Options, SystemClock};
 use ferric_server::clients::{Peer, Transport};
 use ferric_server::{Next, Server, ServerOptions, Session};
 use ferric_test_support::Receive;
@@ -30,9 +30,10 @@ pub struct Store {
 type Configure = Arc<dyn Fn(&mut Options)>;
 
 impl Store {
-    /// An empty store.
+    /// An empty store. Its clock stands still, so that a TTL does not depend on the machine's speed.
     pub fn new() -> Store {
-        Store::with(|_| {})
+        let clock = Arc::new(ManualClock::new(SystemClock.now_ms()));
+        Store::with(move |options| options.clock = Arc::clone(&clock) as _)
     }
 
     /// An empty store with other options.
