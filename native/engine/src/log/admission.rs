@@ -109,6 +109,8 @@ struct State {
     obtainable: u64,
     demands: [Option<Demand>; WAITING.len()],
     upload_queue: UploadQueue,
+    /// Ordinary writes wait for the cloud tier's uploads.
+    lacks_headroom: bool,
 }
 
 impl State {
@@ -159,6 +161,7 @@ impl Admission {
             obtainable: u64::MAX,
             demands: Default::default(),
             upload_queue: UploadQueue::default(),
+            lacks_headroom: false,
         };
         Admission {
             limits: state.ends.map(AtomicU64::new),
@@ -278,6 +281,21 @@ impl Admission {
         Err(WriteError::Busy)
     }
 
+    /// Lets `len` bytes of another tier wait for the cloud tier as an ordinary write would, but not
+    /// for disk space.
+    ///
+    /// # Errors
+    /// `Busy` if the caller is to try again after the next grant.
+    pub(crate) fn await_uploads(&self, len: u64) -> Result<(), WriteError> {
+        let mut state = self.state.lock();
+        if !state.lacks_headroom || state.upload_queue.take_turn(Tier::Write, len) {
+            return Ok(());
+        }
+        self.stalled.store(true, Ordering::Release);
+        Counters::add(&self.delayed, 1);
+        Err(WriteError::Busy)
+    }
+
     /// Whether a part of a base has been refused, and would still not fit.
     pub(super) fn has_refused_image(&self) -> bool {
         self.refused_image_end.load(Ordering::Relaxed) > self.limit(Tier::Image)
@@ -319,7 +337,7 @@ impl Admission {
         self.tight.store(grant.tight, Ordering::Relaxed);
         self.nearly_full.store(grant.nearly_full, Ordering::Relaxed);
         (state.position, state.ends) = (grant.position, grant.ends);
-        state.obtainable = grant.obtainable;
+        (state.obtainable, state.lacks_headroom) = (grant.obtainable, grant.headroom == Some(0));
         if is_stuck {
             state.ends = [0; TIERS];
         } else if refusing {

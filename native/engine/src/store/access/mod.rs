@@ -209,6 +209,8 @@ pub struct Access<'e> {
     commits: bool,
     /// Whether writes are reported as [`crate::Change::Tended`], see [`Locked::tend`].
     tends: bool,
+    /// Whether the next new base that a write needs has to wait for the cloud tier's uploads.
+    awaits_uploads: bool,
     /// Values that the running command has made too large for their root records.
     spills: Vec<Due>,
     often_changed: Vec<plain::OftenChanged>,
@@ -256,6 +258,7 @@ impl<'e> Access<'e> {
             pinned: None,
             commits: false,
             tends: false,
+            awaits_uploads: false,
             spills: Vec::new(),
             often_changed: Vec::new(),
             loaded_page: None,
@@ -280,6 +283,7 @@ impl<'e> Access<'e> {
     #[inline]
     pub fn set_adds_data(&mut self, adds: bool) {
         self.tier = if adds { Tier::Write } else { Tier::Shrink };
+        self.awaits_uploads = !adds;
     }
 
     /// The batch's clock, Unix milliseconds.

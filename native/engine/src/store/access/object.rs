@@ -227,6 +227,13 @@ impl Locked<'_, '_> {
         if !core.log.has_space_for_image(core.image_space(chain.image_len())) {
             return Err(WriteError::Full);
         }
+        // A base never waits, and neither does a short delta that adds no data. Together they would
+        // bring the whole tier back to the local disk. Only a command's first base waits, because
+        // the uploads that it waits for could take away its earlier ones.
+        if self.access.awaits_uploads && !self.access.tends {
+            core.log.admission.await_uploads(chain.records.bytes())?;
+            self.access.awaits_uploads = false;
+        }
         let is_small = |object: &dyn Object| object.image_len() as u64 <= SMALL_IMAGE;
         if chain.object.as_deref().is_some_and(is_small) {
             return core.rewrite_small(shard, number, handle);

@@ -59,8 +59,12 @@ fn write(store: &Store, delta: &[u8]) -> Result<(), WriteError> {
 }
 
 fn grant(store: &Store, bytes: u64) {
+    store.core().log.admission.grant(&grant_of(store, bytes));
+}
+
+fn grant_of(store: &Store, bytes: u64) -> Grant {
     let position = store.core().log.position();
-    store.core().log.admission.grant(&Grant {
+    Grant {
         position,
         ends: [position + bytes; TIERS],
         tight: true,
@@ -70,7 +74,26 @@ fn grant(store: &Store, bytes: u64) {
         nearly_full: false,
         obtainable: bytes,
         now_ms: 0,
-    });
+    }
+}
+
+#[test]
+fn a_new_expiry_that_needs_a_new_base_waits_for_the_cloud_tier() {
+    let _simulation = Simulation::start(1);
+    let store = with_compacted_value();
+    let expire = |headroom| {
+        let grant = Grant { headroom: Some(headroom), ..grant_of(&store, 1 << 30) };
+        store.core().log.admission.grant(&grant);
+        let mut access = store.engine.enter(store.now);
+        access.set_adds_data(false);
+        let key = store.key(&access, 0, NAME);
+        let meta = Meta { kind: KIND, expiry_ms: 2 * NOW, ..Meta::default() };
+        access.lock(&key).write(&[Op::Patch { key, meta, delta: &[] }])
+    };
+    assert_eq!(expire(0), Err(WriteError::Busy));
+    assert_eq!(expire(1 << 20), Err(WriteError::Cold), "it asks for the base");
+    assert_eq!(write(&store, &[]), Ok(()));
+    assert_eq!(expire(0), Ok(()), "it needs no other base");
 }
 
 #[test]
