@@ -21,7 +21,14 @@ from support import HOST, TIMEOUT_S, Server, launch_all, seed, wait_until
 from support.differential import fields
 from support.journeys import Journeys
 from support.machine import prepare
-from support.operations import AT_ONCE, SLOTS, SOURCE, await_copy, follow, start_two_clusters
+from support.operations import (
+    AT_ONCE,
+    SLOTS,
+    SOURCE,
+    await_copy,
+    follow,
+    start_two_clusters,
+)
 
 STEPS = 400
 
