@@ -242,8 +242,9 @@ def test_operations_across_a_split():
     latest = expected | {(0, "a"): "restarted"}
     for node in (parent, child, added):
         await_archive(node)
-    timelines = tool("restore", "--list", archive).count("timeline ")
-    check("each group has written one timeline", timelines, 2)
+    listing = tool("restore", "--list", archive)
+    check("each group has written one timeline", listing.count("timeline "), 2)
+    check("the list names the option for a group", f"`--group {CHILD}`" in listing, True)
     tool("restore", archive, f"{WORK}/latest")
     tool("restore", archive, f"{WORK}/latest", status=2)
     for group in (0, CHILD):

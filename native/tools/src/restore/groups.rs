@@ -37,9 +37,37 @@ pub(super) fn execute(options: &Options, root: &Location, others: &[GroupId]) ->
     let mut status = EXIT_OK;
     for id in [0].iter().chain(others) {
         print(&format!("group {id}:\n"), EXIT_OK);
-        status = status.max(execute_one(options, &group_location(root, *id), None)?.0);
+        status = status.max(execute_group(options, root, *id, None)?.0);
     }
     Ok(status)
+}
+
+/// Acts on one group's archive. Its messages know of no groups, and may suggest options that are
+/// refused without `--group`.
+fn execute_group(
+    options: &Options,
+    root: &Location,
+    id: GroupId,
+    dir: Option<&Path>,
+) -> Outcome<(u8, Option<Summary>)> {
+    let outcome = execute_one(options, &group_location(root, id), dir);
+    let (status, summary) = outcome.map_err(|why| with_group_advice(why.to_string(), id))?;
+    if options.lists || summary.as_ref().is_some_and(|it| needs_group(&it.to_string())) {
+        print(&format!("{}\n", group_advice(id)), EXIT_OK);
+    }
+    Ok((status, summary))
+}
+
+fn needs_group(message: &str) -> bool {
+    message.contains("--frame") || message.contains("--timeline")
+}
+
+fn group_advice(id: GroupId) -> String {
+    format!("with `--frame` or `--timeline`, add `--group {id}`")
+}
+
+fn with_group_advice(message: String, id: GroupId) -> String {
+    if needs_group(&message) { format!("{message} ({})", group_advice(id)) } else { message }
 }
 
 fn restore_all(options: &Options, root: &Location, others: &[GroupId], dir: &Path) -> Outcome<u8> {
@@ -140,15 +168,14 @@ fn restore_each(
     let mut status = EXIT_OK;
     while let Some(id) = found.next(others) {
         let path = dir.join(directory_name(id));
-        let (own_status, summary) =
-            match execute_one(options, &group_location(root, id), Some(&path)) {
-                Ok(outcome) => outcome,
-                Err(why) if id == 0 => return Err(format!("group 0: {why}").into()),
-                Err(why) => {
-                    found.failed.insert(id, why.to_string());
-                    continue;
-                }
-            };
+        let (own_status, summary) = match execute_group(options, root, id, Some(&path)) {
+            Ok(outcome) => outcome,
+            Err(why) if id == 0 => return Err(format!("group 0: {why}").into()),
+            Err(why) => {
+                found.failed.insert(id, why.to_string());
+                continue;
+            }
+        };
         let summary = summary.ok_or("nothing was restored")?;
         set_unfinished(&PosixIo, &path, true)?;
         let Record { origin, id: own_id, .. } = summary.group;
@@ -203,4 +230,18 @@ fn give_each_slot_once(options: &Options, found: &Found) -> Outcome<()> {
 
 fn list(ids: &[GroupId]) -> String {
     ids.iter().map(GroupId::to_string).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::with_group_advice;
+
+    #[test]
+    fn a_hint_that_needs_a_group_names_it() {
+        for hint in ["`--frame 3` may be before that time too", "Choose one with --timeline"] {
+            let message = with_group_advice(hint.into(), 7);
+            assert!(message.starts_with(hint) && message.contains("`--group 7`"), "{message}");
+        }
+        assert_eq!(with_group_advice("there is no archive".into(), 7), "there is no archive");
+    }
 }
