@@ -263,6 +263,7 @@ defmodule FerricStore.Cluster do
   @doc """
   Makes this node the only member of a new cluster, after a majority has been lost for good.
   Acknowledged writes can be lost, so it only reports what it would do unless `force: true`.
+  It fails if the node does not lead within 10 minutes.
   """
   @spec recover(keyword()) :: outcome()
   def recover(options \\ []), do: change("recover", [], options, &Recovery.recover(&1))

@@ -200,6 +200,15 @@ defmodule FerricStore.ClusterOperationsTest do
     assert Recovery.await_acceptance(read, 60_000) == accepted
   end
 
+  test "the wait for a recovered node to lead ends with an error that names the remedy" do
+    assert {:error, reason} = Recovery.await_leadership(fn -> :seeking end, 1)
+    assert reason =~ "does not lead after 10 minutes. Restart it"
+
+    for next <- [:seeking, :leader], do: send(self(), {:standing, next})
+    read = fn -> receive do: ({:standing, next} -> next) end
+    assert Recovery.await_leadership(read, 60_000) == :ok
+  end
+
   test "a leader that cannot be removed keeps its leadership" do
     [up, down] = for silent <- [false, true], do: [replica: %{silent: silent}]
     removal = &Membership.check_leader_removal(status("a", &1), fn peer -> peer.name == "b" end)

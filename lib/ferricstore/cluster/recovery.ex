@@ -10,6 +10,8 @@ defmodule FerricStore.Cluster.Recovery do
   # In milliseconds.
   @interval 100
   @acceptance_timeout 10_000
+  # A node leads only once it has reopened its store, which takes long if that is large.
+  @leadership_timeout 600_000
 
   @doc "See `FerricStore.Cluster.recover/1`."
   @spec recover(keyword()) :: Cluster.outcome()
@@ -143,28 +145,37 @@ defmodule FerricStore.Cluster.Recovery do
   end
 
   defp force(own, progress) do
-    case Native.cluster_run(Cluster.node(), :recover) do
-      :ok ->
-        await_leadership()
+    with :ok <- Native.cluster_run(Cluster.node(), :recover),
+         :ok <- await_leadership(&Cluster.standing/0, @leadership_timeout) do
+      progress.(
+        "#{own.name} is now the only member. Start the other nodes with empty data " <>
+          "directories, and run `cluster add` for each. If FERRICSTORE_CLUSTER_NODES lists " <>
+          "other nodes, writes are refused until one has been added"
+      )
 
-        progress.(
-          "#{own.name} is now the only member. Start the other nodes with empty data " <>
-            "directories, and run `cluster add` for each. If FERRICSTORE_CLUSTER_NODES lists " <>
-            "other nodes, writes are refused until one has been added"
-        )
-
-        :ok
-
-      {_refused, reason} ->
-        {:error, reason}
+      :ok
+    else
+      {_refused, reason} -> {:error, reason}
     end
   end
 
-  # It takes as long as the store needs to open. The server exits if that fails.
-  defp await_leadership do
-    if Cluster.standing() != :leader do
-      Process.sleep(@interval)
-      await_leadership()
+  @doc "Waits for at most `timeout` milliseconds until the recovered node leads."
+  @spec await_leadership((() -> Cluster.standing() | nil), integer()) :: Cluster.outcome()
+  def await_leadership(standing, timeout) do
+    cond do
+      standing.() == :leader ->
+        :ok
+
+      timeout > 0 ->
+        Process.sleep(@interval)
+        await_leadership(standing, timeout - @interval)
+
+      true ->
+        {:error,
+         "the recovery is saved, but this node does not lead after " <>
+           "#{div(@leadership_timeout, 60_000)} minutes. Restart it, unless its log shows that " <>
+           "the store is still opening. Once `cluster status` shows it as the leader, start the " <>
+           "other nodes with empty data directories, and run `cluster add` for each"}
     end
   end
 end
