@@ -30,6 +30,8 @@ struct Cluster {
 #[rustler::nif(schedule = "DirtyIo")]
 fn load_settings(env: Env<'_>, variables: Vec<(String, String)>) -> Result<Loaded<'_>, String> {
     let settings = startup::load(&Environment::new(variables))?;
+    // The release's start script has checked this, but a start with Mix has no such script.
+    startup::check_tier_location(&settings)?;
     let pairs = settings.values().iter().map(|(setting, value)| {
         Ok((atom(env, &setting.name.replace('-', "_"))?, encode(env, value)?))
     });

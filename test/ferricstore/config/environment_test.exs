@@ -439,6 +439,17 @@ defmodule FerricStore.Config.EnvironmentTest do
     assert settings[:store][:password] == "secret"
   end
 
+  test "a cloud tier does not follow the archive to another location" do
+    dir = temporary_directory()
+    File.mkdir_p!(dir)
+    File.write!(Path.join(dir, "TIER.location"), "/old")
+    moved = %{"FERRICSTORE_DATA_DIR" => dir, "FERRICSTORE_ARCHIVE" => "/new"}
+    assert {:error, message} = Environment.parse(moved)
+    assert message =~ "Set FERRICSTORE_CLOUD_TIER=/old,"
+    assert {:ok, _settings} = Environment.parse(Map.put(moved, "FERRICSTORE_CLOUD_TIER", "/old"))
+    assert {:ok, _settings} = Environment.parse(%{moved | "FERRICSTORE_ARCHIVE" => "/old"})
+  end
+
   test "the settings of tracing arrive" do
     environment = %{
       "FERRICSTORE_OTLP_ENDPOINT" => "http://collector:4318",
