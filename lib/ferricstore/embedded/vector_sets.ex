@@ -30,7 +30,12 @@ defmodule FerricStore.Embedded.VectorSets do
   A vector as it is stored: normalized, and then quantized. `:norm` was its length, and with
   `"int8"`, `:range` is the value for which 127 stands.
   """
-  @type raw :: %{quantization: String.t(), bytes: binary(), norm: float(), range: float() | nil}
+  @type raw :: %{
+          quantization: String.t(),
+          bytes: binary(),
+          norm: float() | String.t(),
+          range: float() | String.t() | nil
+        }
 
   @add_options ~w(quantization m reduce ef attributes)a
   @query_options ~w(withscores withattribs count filter filter_ef ef epsilon truth)a
@@ -139,13 +144,17 @@ defmodule FerricStore.Embedded.VectorSets do
   Returns an element's vector, as far as quantization has preserved it, or `nil`. `raw: true`
   returns its stored form.
 
+  As in Redis, `vadd/4` accepts a vector whose length overflows a 32-bit float when it is squared,
+  such as `[1.0e20, 1]`. Its numbers then come back as `"NaN"` or `"inf"`, which Erlang's floats
+  cannot hold.
+
       iex> FerricStore.vadd("films", [2, 0], "Alien")
       iex> FerricStore.vemb("films", "Alien")
       [2.0, 0.0]
       iex> FerricStore.vemb("films", "Alien", raw: true)
       %{quantization: "int8", bytes: <<127, 0>>, norm: 2.0, range: 1.0}
   """
-  @spec vemb(key(), element(), keyword()) :: [float()] | raw() | nil | error()
+  @spec vemb(key(), element(), keyword()) :: [float() | String.t()] | raw() | nil | error()
   def vemb(key, element, options \\ []) do
     {words, target} = Argument.options(options, [:raw])
 

@@ -49,6 +49,14 @@ defmodule FerricStore.Embedded.VectorSetsTest do
       end
     end
 
+    test "accepts a vector that overflows, as Redis does, and its numbers come back as text" do
+      for large <- [1.0e20, 1.0e39] do
+        assert FerricStore.vadd("s", [large, 1], "#{large}")
+        assert FerricStore.vemb("s", "#{large}") == ["NaN", "NaN"]
+        assert %{norm: "inf"} = FerricStore.vemb("s", "#{large}", raw: true)
+      end
+    end
+
     test "raises on a malformed vector or option, and writes nothing" do
       for {vector, options, message} <- [
             {[[1, 2]], [], ~r/list of numbers/},
