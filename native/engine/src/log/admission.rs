@@ -281,7 +281,7 @@ impl Admission {
         Err(WriteError::Busy)
     }
 
-    /// Lets `len` bytes of another tier wait for the cloud tier as an ordinary write would, but not
+    /// Lets a new base of `len` bytes wait for the cloud tier as an ordinary write would, but not
     /// for disk space.
     ///
     /// # Errors
@@ -294,6 +294,16 @@ impl Admission {
         self.stalled.store(true, Ordering::Release);
         Counters::add(&self.delayed, 1);
         Err(WriteError::Busy)
+    }
+
+    /// Lets the tier reach `end` without waiting for the cloud tier, if the disk has the space.
+    pub(super) fn exceed_headroom(&self, tier: Tier, end: u64) {
+        let state = self.state.lock();
+        let limit =
+            if tier == Tier::Write { self.spill_limit() } else { state.ends[tier as usize] };
+        if end <= limit && !self.is_stuck() {
+            self.limits[tier as usize].fetch_max(end, Ordering::Relaxed);
+        }
     }
 
     /// Whether a part of a base has been refused, and would still not fit.
@@ -546,6 +556,16 @@ mod tests {
         assert_eq!(ask(&admission, Tier::Write, 5000, 0), Err(WriteError::Busy));
         admission.grant(&Grant { headroom: Some(100), ..grant(4000, 0) });
         assert_eq!(ask(&admission, Tier::Write, 5000, 0), Err(WriteError::Busy));
+    }
+
+    #[test]
+    fn a_write_may_exceed_the_headroom_but_not_the_disk() {
+        let admission = admission();
+        admission.grant(&Grant { headroom: Some(0), ..grant(4000, 0) });
+        for (len, outcome) in [(5000, Err(WriteError::Busy)), (3000, Ok(()))] {
+            admission.exceed_headroom(Tier::Write, 1000 + len);
+            assert_eq!(ask(&admission, Tier::Write, len, 0), outcome);
+        }
     }
 
     #[test]

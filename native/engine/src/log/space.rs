@@ -64,6 +64,12 @@ impl Log {
         self.admission.admit(tier, len, span, || self.client_writes())
     }
 
+    /// Admits the next `len` bytes of the tier although the cloud tier has no headroom for them.
+    pub(crate) fn exceed_headroom(&self, tier: Tier, len: u64) {
+        let tail = self.lock_tail();
+        self.admission.exceed_headroom(tier, self.end_of(&tail, len));
+    }
+
     /// Where the log would end after `len` more bytes of records.
     pub(super) fn end_of(&self, tail: &Tail, len: u64) -> u64 {
         if tail.fits(len) || self.next_segment(tail, len).id == tail.segment {

@@ -31,7 +31,7 @@ impl Chain {
     /// format 4 would have to read the chain from disk each time.
     pub(crate) fn replacing_head(&self, format: Format) -> Option<DeltaHead> {
         // A base that is being written counts the deltas that it has seen.
-        let may = self.ends_in_meta && !self.is_rewriting && format >= Format::V5;
+        let may = self.ends_in_meta && !self.is_rewriting() && format >= Format::V5;
         may.then(|| self.records.head_in_place_of_last()).flatten()
     }
 

@@ -56,15 +56,14 @@ pub(crate) struct Chain {
     /// Address of the newest change, which a crash can lose until the log is durable past it. A
     /// base rewrite does not update it.
     pub changed: u64,
-    /// A base is being written in the background, or is going to be.
-    pub is_rewriting: bool,
+    pub rewrite: Rewrite,
+    /// A command that has waited for the cloud tier has asked for its base, and has yet to write.
+    pub is_renewed: bool,
     /// The newest record is a delta that may be extended. Only this table, under the shard's lock,
     /// knows its length, or whether a base contains it.
     pub open: bool,
     /// The newest record is a delta with one empty change: see [`meta_delta`].
     pub ends_in_meta: bool,
-    /// The parts of a base are being written from its object, which is not evicted meanwhile.
-    pub is_being_written: bool,
     /// Its object is large and in use, and is not evicted.
     pub is_kept: bool,
     /// Its object has been evicted before, or chosen for that.
@@ -102,6 +101,15 @@ pub(crate) struct Chain {
     older: u32,
 }
 
+/// How far a new base has come that is written in the background.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Rewrite {
+    None,
+    Queued,
+    /// Its parts are being written from the object, which is not evicted meanwhile.
+    Running,
+}
+
 /// The last measured sizes of a root. They are kept when the object is evicted.
 #[derive(Default)]
 struct RootSize {
@@ -112,6 +120,11 @@ struct RootSize {
 }
 
 impl Chain {
+    /// Whether a base is being written in the background, or is going to be.
+    pub(crate) fn is_rewriting(&self) -> bool {
+        self.rewrite != Rewrite::None
+    }
+
     /// The chain of a key whose value is `object`, or in `records` only. `now_s` is the time of its
     /// last use in Unix seconds.
     pub(crate) fn new(
@@ -129,10 +142,10 @@ impl Chain {
             object,
             records,
             changed: if is_in_log(newest) { newest } else { 0 },
-            is_rewriting: false,
+            rewrite: Rewrite::None,
+            is_renewed: false,
             open: false,
             ends_in_meta: false,
-            is_being_written: false,
             is_kept: false,
             was_evicted: false,
             in_use_s: 0,

@@ -77,9 +77,26 @@ pub(crate) struct Objects {
     pub warnings: Mutex<VecDeque<String>>,
     /// The log position at which the running base rewrite began; `u64::MAX` if there is none.
     rewriting_from: AtomicU64,
+    /// The position of each [`BaseHold`].
+    held_from: Mutex<Vec<u64>>,
     /// The thread has ended.
     ended: AtomicBool,
     waiters_called: Arc<dyn Fn() + Send + Sync>,
+}
+
+/// Keeps compaction away from the bases that are written for a commit, until it is dropped.
+pub(crate) struct BaseHold<'o> {
+    objects: &'o Objects,
+    from: u64,
+}
+
+impl Drop for BaseHold<'_> {
+    fn drop(&mut self) {
+        let mut held = self.objects.held_from.lock();
+        if let Some(at) = held.iter().position(|from| *from == self.from) {
+            held.swap_remove(at);
+        }
+    }
 }
 
 #[derive(Default)]
@@ -194,6 +211,7 @@ impl Objects {
             next_warning_s: AtomicU32::new(0),
             warnings: Mutex::default(),
             rewriting_from: AtomicU64::new(u64::MAX),
+            held_from: Mutex::default(),
             ended: AtomicBool::new(false),
             waiters_called,
         }
@@ -251,11 +269,17 @@ impl Objects {
         self.heap.idle() > self.capacity() / IDLE_PART
     }
 
-    /// The log position at which the running base rewrite began; `u64::MAX` if there is none. Its
-    /// parts, which belong to no chain yet, lie after this position. Compaction checks it after
-    /// choosing segments, and skips those that extend beyond it.
+    /// The log position at which the running base rewrite or the oldest [`BaseHold`] began;
+    /// `u64::MAX` if there is none. The rewrite's parts, which belong to no chain yet, lie after this
+    /// position. Compaction checks it after choosing segments, and skips those that extend beyond it.
     pub(crate) fn rewriting_from(&self) -> u64 {
-        self.rewriting_from.load(Ordering::Acquire)
+        let running = self.rewriting_from.load(Ordering::Acquire);
+        self.held_from.lock().iter().copied().fold(running, u64::min)
+    }
+
+    pub(crate) fn hold_bases(&self, from: u64) -> BaseHold<'_> {
+        self.held_from.lock().push(from);
+        BaseHold { objects: self, from }
     }
 
     pub(crate) fn set_rewriting_from(&self, position: u64) {

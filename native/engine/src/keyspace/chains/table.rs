@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use ferric_runtime::random::HashMap;
 
-use super::{Chain, Discarded, HeapGauge, Records, Usage};
+use super::{Chain, Discarded, HeapGauge, Records, Rewrite, Usage};
 use crate::base::prefetch::prefetch;
 use crate::format::address::{ChainLocation, Region, region};
 use crate::format::record::delta::Member;
@@ -298,8 +298,8 @@ impl Chains {
         old.count_out(live);
         chain.root.iter_mut().for_each(|root| root.surplus = 0);
         chain.count_size(live);
-        (chain.is_rewriting, chain.open, chain.rewrite_at) = (false, false, 0);
-        (chain.ends_in_meta, chain.is_being_written) = (false, false);
+        (chain.rewrite, chain.open, chain.rewrite_at) = (Rewrite::None, false, 0);
+        chain.ends_in_meta = false;
         self.sharing.remove(&handle);
         self.measure(handle);
     }
@@ -356,7 +356,7 @@ impl Chains {
         std::iter::successors(self.oldest(), |(handle, _)| self.next_newer(*handle)).find(
             |(_, chain)| {
                 !chain.is_kept
-                    && !chain.is_being_written
+                    && chain.rewrite != Rewrite::Running
                     && chain.journal().is_none()
                     && !pins.keeps_value((space, chain.hash))
             },

@@ -34,6 +34,7 @@ mod locks;
 mod log_order;
 mod lookup;
 mod memo;
+mod new_base;
 mod notes;
 mod object;
 mod one_moment;
@@ -70,6 +71,7 @@ use locks::{Keeping, KeptLock, LockedKeys};
 pub use locks::{LockUsage, Locked};
 pub(crate) use log_order::LogOrderEntry;
 pub use memo::Memo;
+use new_base::Pacing;
 pub use notes::Label;
 pub use order::{Gate, Restart, Role};
 pub use pages::Keep;
@@ -209,8 +211,7 @@ pub struct Access<'e> {
     commits: bool,
     /// Whether writes are reported as [`crate::Change::Tended`], see [`Locked::tend`].
     tends: bool,
-    /// Whether the next new base that a write needs has to wait for the cloud tier's uploads.
-    awaits_uploads: bool,
+    pacing: Pacing,
     /// Values that the running command has made too large for their root records.
     spills: Vec<Due>,
     often_changed: Vec<plain::OftenChanged>,
@@ -258,7 +259,7 @@ impl<'e> Access<'e> {
             pinned: None,
             commits: false,
             tends: false,
-            awaits_uploads: false,
+            pacing: Pacing::Engine,
             spills: Vec::new(),
             often_changed: Vec::new(),
             loaded_page: None,
@@ -283,7 +284,7 @@ impl<'e> Access<'e> {
     #[inline]
     pub fn set_adds_data(&mut self, adds: bool) {
         self.tier = if adds { Tier::Write } else { Tier::Shrink };
-        self.awaits_uploads = !adds;
+        self.pacing = Pacing::Due;
     }
 
     /// The batch's clock, Unix milliseconds.

@@ -3,7 +3,7 @@
 use super::Access;
 use crate::base::sync::pause;
 use crate::format::error::WriteError;
-use crate::log::notes::FrameHold;
+use crate::log::notes::{FrameHold, NOTE};
 use crate::log::{Tier, Write};
 
 /// The note that is appended together with a write.
@@ -54,6 +54,11 @@ impl Access<'_> {
         self.notes.hold = None;
     }
 
+    /// The bytes that the next write's label takes in the log.
+    pub(super) fn label_len(&self) -> u64 {
+        self.notes.label.map_or(0, |label| Write { lead: &label, ..NOTE }.total_len())
+    }
+
     /// Appends a batch, after the label if there is one. The writer's shard must be locked.
     #[inline]
     pub(super) fn append(
@@ -62,6 +67,7 @@ impl Access<'_> {
         writes: &[Write<'_>],
         mut placed: impl FnMut(u64),
     ) -> Result<(), WriteError> {
+        self.pass_if_paced(writer.1, writes);
         match self.notes.label {
             None => self.core.log.append_in(writer, writes, &self.guard, |_, at| placed(at)),
             Some(label) => self.append_labeled(&label, writer, writes, &mut placed),

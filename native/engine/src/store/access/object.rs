@@ -8,7 +8,7 @@ use crate::format::meta::Meta;
 use crate::format::record::delta::{DeltaHead, LEAD_LEN, Member, change_head, change_len};
 use crate::format::record::total_len;
 use crate::format::version::Format;
-use crate::keyspace::chains::{Chain, ColdValue};
+use crate::keyspace::chains::{Chain, ColdValue, Rewrite};
 use crate::keyspace::index::{Slot, SlotPosition};
 use crate::keyspace::missing::Part;
 use crate::keyspace::object::Object;
@@ -206,57 +206,6 @@ impl Locked<'_, '_> {
         Ok((handle, DeltaHead { previous, deltas: deltas.and(change_len(len)) }, false))
     }
 
-    /// Rewrites the value's base if it is stored where no other record may refer to it. A small one
-    /// is rewritten at once.
-    fn renew_base(&mut self, key: &Key<'_>, handle: u32) -> Result<(), WriteError> {
-        let (position, core) = (self.position(key), self.access.core);
-        if !core.retention.is_replayable() {
-            return Ok(());
-        }
-        let (number, shard) = (usize::from(key.space), &mut *self.shards[position].1);
-        let space = &shard.spaces[number];
-        let chain = space.chains.get(handle).ok_or(WriteError::NoObject)?;
-        // Deltas are never compacted: the value gets a new base first.
-        let put = chain.records.single_put().map(Member::address);
-        if put.is_none_or(|address| core.may_be_referenced(address)) {
-            return Ok(());
-        }
-        if core.storage.remote().is_base_unavailable(chain) {
-            return Err(WriteError::Unavailable);
-        }
-        if !core.log.has_space_for_image(core.image_space(chain.image_len())) {
-            return Err(WriteError::Full);
-        }
-        // A base never waits, and neither does a short delta that adds no data. Together they would
-        // bring the whole tier back to the local disk. Only a command's first base waits, because
-        // the uploads that it waits for could take away its earlier ones.
-        if self.access.awaits_uploads && !self.access.tends {
-            core.log.admission.await_uploads(chain.records.bytes())?;
-            self.access.awaits_uploads = false;
-        }
-        let is_small = |object: &dyn Object| object.image_len() as u64 <= SMALL_IMAGE;
-        if chain.object.as_deref().is_some_and(is_small) {
-            return core.rewrite_small(shard, number, handle);
-        }
-        // The command runs again after the rewrite, so one that cannot succeed would loop for ever.
-        if chain.damaged {
-            return Err(WriteError::Damaged);
-        }
-        if core.log.refuses_images() {
-            return Err(WriteError::Full);
-        }
-        let (hash, stamp, space) = (key.hash, chain.stamp(), space.id);
-        let address = ChainLocation::Handle(handle).address();
-        self.access.missing.add_rewrite(ColdValue {
-            shard: key.shard,
-            space,
-            hash,
-            address,
-            stamp,
-        });
-        Err(WriteError::Cold)
-    }
-
     /// Appends a delta to the previous delta's record, if nothing has been logged since, and
     /// applies it. Otherwise returns false and changes nothing.
     ///
@@ -336,6 +285,7 @@ impl Locked<'_, '_> {
             }
             // A follower recognizes a replacing delta only while that has no further changes.
             (chain.open, chain.ends_in_meta) = (!replaces_last, delta.is_empty());
+            chain.is_renewed = false;
         }
         if let Some(place) = place {
             self.make(key, place, (handle, address), meta, [delta]);
@@ -439,7 +389,7 @@ impl Locked<'_, '_> {
                 .space(key)
                 .chains
                 .get(handle)
-                .is_some_and(|it| it.is_slow_to_load() && !it.is_rewriting)
+                .is_some_and(|it| it.is_slow_to_load() && !it.is_rewriting())
         {
             self.rewrite_later(key, handle);
         }
@@ -449,7 +399,7 @@ impl Locked<'_, '_> {
     fn rewrite_later(&mut self, key: &Key<'_>, handle: u32) {
         let (core, space) = (self.access.core, self.space_mut(key));
         let Some(chain) = space.chains.get_mut(handle) else { return };
-        chain.is_rewriting = true;
+        chain.rewrite = Rewrite::Queued;
         let (hash, stamp) = (key.hash, chain.stamp());
         let address = ChainLocation::Handle(handle).address();
         core.collections.objects().rewrite_later(ColdValue {

@@ -27,6 +27,7 @@ use super::flush_swap::Arrangement;
 use super::held_keys::{HeldKeys, UsedKeys};
 use super::locks::{LockedShards, ascending};
 use super::memo::MemoSlot;
+use super::new_base::Pacing;
 use super::pending::{Change, Pending};
 use super::pending_memory::PendingMemory;
 use super::undo::Journal;
@@ -598,7 +599,7 @@ impl<'e> Access<'e> {
         // Also without writes, because it may have messages.
         locked.access.pass_gate()?;
         pending.finish(|ops, updates, origins| {
-            let mut fetched = WorkingSet::default();
+            let (mut fetched, mut bases) = (WorkingSet::default(), None);
             loop {
                 let outcome = match (ops, updates, plan) {
                     _ if !origins.is_empty() => {
@@ -615,6 +616,10 @@ impl<'e> Access<'e> {
                     return outcome;
                 }
                 probe::mark("a commit waits for the disk");
+                if bases.is_none() && locked.access.pacing == Pacing::Done {
+                    let core = locked.access.core;
+                    bases = Some(core.collections.objects().hold_bases(core.log.submitted()));
+                }
                 locked.access.wait_reserved(&mut locked.shards, &mut reserved, &mut fetched);
             }
         })?;

@@ -14,7 +14,7 @@ use crate::format::meta::Meta;
 use crate::format::record::Kind;
 use crate::format::record::delta::{Base, Member};
 use crate::format::record::frame::BLOCK;
-use crate::keyspace::chains::{Chain, ColdValue, Records, RewriteOutcome};
+use crate::keyspace::chains::{Chain, ColdValue, Records, Rewrite, RewriteOutcome};
 use crate::keyspace::object::{Image, LiveImage, Object};
 use crate::keyspace::shard::{Shard, Space};
 use crate::log::Write;
@@ -78,7 +78,7 @@ impl Chain {
             || is_root && deltas.count >= MAX_ROOT_DELTAS
             || deltas.bytes >= longer.max(bytes)
             || self.has_shrunk(now, is_tight);
-        (due && !self.is_rewriting && deltas.count >= self.rewrite_at).then_some(now)
+        (due && !self.is_rewriting() && deltas.count >= self.rewrite_at).then_some(now)
     }
 
     /// Whether its deltas would dominate its next load.
@@ -147,11 +147,11 @@ impl Core {
         if let Some((number, handle)) = locate_chain(shard, value)
             && let Some(chain) = shard.spaces[number].chains.get_mut(handle)
             && chain.object.is_some()
-            && !chain.is_rewriting
+            && !chain.is_rewriting()
             && chain.is_scattered()
             && !self.needs_pages(chain)
         {
-            chain.is_rewriting = true;
+            chain.rewrite = Rewrite::Queued;
             self.collections.objects().rewrite_later(value);
         }
     }
@@ -252,11 +252,11 @@ impl BaseRewrite {
         let shard = &mut *core.keyspace.shards()[usize::from(value.shard)].write();
         let (number, handle) = locate_chain(shard, value).ok_or(RewriteOutcome::Gone)?;
         let chain = shard.spaces[number].chains.get_mut(handle).ok_or(RewriteOutcome::Gone)?;
-        if !asked && !chain.is_rewriting {
+        if !asked && !chain.is_rewriting() {
             return Err(RewriteOutcome::Gone);
         }
         let Some(object) = &chain.object else {
-            chain.is_rewriting = false;
+            chain.rewrite = Rewrite::None;
             return Err(if chain.damaged {
                 RewriteOutcome::Refused
             } else {
@@ -264,18 +264,18 @@ impl BaseRewrite {
             });
         };
         if object.image_len() as u64 <= SMALL_IMAGE {
-            chain.is_rewriting = false;
+            chain.rewrite = Rewrite::None;
             let written = core.rewrite_small(shard, number, handle);
             core.log.kick();
             return Err(written.map_or(RewriteOutcome::Refused, |()| RewriteOutcome::Done));
         }
         // Parts of a base that cannot be finished would only fill the disk further.
         if !core.log.has_space_for_image(core.image_space(chain.image_len())) {
-            chain.is_rewriting = false;
+            chain.rewrite = Rewrite::None;
             return Err(RewriteOutcome::Refused);
         }
         // The newest delta is in the image as it is now.
-        (chain.is_rewriting, chain.is_being_written, chain.open) = (true, true, false);
+        (chain.rewrite, chain.open) = (Rewrite::Running, false);
         // Set before the log grows: compaction skips segments that reach this position.
         core.collections.objects().set_rewriting_from(core.log.submitted());
         let len = object.image_len() as u64;
@@ -357,7 +357,7 @@ impl BaseRewrite {
         };
         let Shard { spaces, live, .. } = shard;
         let Space { chains, id, .. } = &mut spaces[number];
-        let chain = chains.get(handle).filter(|chain| chain.is_rewriting)?;
+        let chain = chains.get(handle).filter(|chain| chain.is_rewriting())?;
         if chain.records.deltas().len() != self.frozen_deltas {
             return None;
         }
@@ -385,7 +385,7 @@ impl BaseRewrite {
         };
         let Shard { spaces, live, .. } = shard;
         let Space { chains, id, .. } = &mut spaces[number];
-        let Some(chain) = chains.get(handle).filter(|chain| chain.is_rewriting) else {
+        let Some(chain) = chains.get(handle).filter(|chain| chain.is_rewriting()) else {
             return RewriteOutcome::Gone;
         };
         let deltas = chain.records.deltas();
@@ -428,9 +428,9 @@ impl BaseRewrite {
         let shard = &mut *core.keyspace.shards()[usize::from(self.value.shard)].write();
         if let Some((number, handle)) = locate_chain(shard, self.value)
             && let Some(chain) = shard.spaces[number].chains.get_mut(handle)
-            && chain.is_rewriting
+            && chain.is_rewriting()
         {
-            (chain.is_rewriting, chain.is_being_written) = (false, false);
+            chain.rewrite = Rewrite::None;
             chain.rewrite_at = chain.records.deltas.count.saturating_add(RETRY_AFTER_DELTAS);
         }
         core.collections.objects().set_rewriting_from(u64::MAX);

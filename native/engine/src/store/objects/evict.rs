@@ -50,7 +50,7 @@ impl Chain {
     fn is_idle_and_small(&self) -> bool {
         let small = self.records.image_len <= SMALL_IMAGE;
         let is_final = self.paged_bytes() > 0 && self.records.single_put().is_some();
-        self.object.is_none() && small && !is_final && !self.damaged && !self.is_rewriting
+        self.object.is_none() && small && !is_final && !self.damaged && !self.is_rewriting()
     }
 
     /// `save` means that chains without an object already take too much memory; `is_done_with`,
@@ -65,7 +65,7 @@ impl Chain {
             || deltas.bytes >= image / REWRITE_DIVISOR
             || self.is_scattered();
         // The chain of a large object remembers its eviction, see [`super::keep`].
-        if self.is_rewriting || self.is_large() && !is_done_with {
+        if self.is_rewriting() || self.is_large() && !is_done_with {
             Eviction::Stays
         } else if self.records.single_put().is_some() {
             Eviction::Plain

@@ -131,7 +131,7 @@ impl Cursor {
         let is_idle = chain.changed < self.idle_below;
         let is_quiet = core.log.durable() < self.idle_below + MAX_QUIET_BYTES;
         let is_slow = chain.is_root_with_long_chain() || is_quiet && chain.is_scattered();
-        let may_rewrite = is_idle && !chain.is_rewriting && !core.log.admission.is_tight();
+        let may_rewrite = is_idle && !chain.is_rewriting() && !core.log.admission.is_tight();
         let rewrite = (is_slow && may_rewrite).then_some(Work::RewriteBase);
         let Some(root) = object.paged() else {
             if core.is_conversion_due(chain) {

@@ -2,6 +2,7 @@
 //! compaction.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ferric_runtime::sim::{self, Simulation};
 
@@ -97,6 +98,32 @@ fn a_new_expiry_that_needs_a_new_base_waits_for_the_cloud_tier() {
 }
 
 #[test]
+fn a_write_waits_for_the_cloud_tier_before_its_new_base_and_not_after_it() {
+    let _simulation = Simulation::start(1);
+    let store = with_compacted_value();
+    let write = |headroom| {
+        let grant = Grant { headroom: Some(headroom), ..grant_of(&store, 1 << 30) };
+        store.core().log.admission.grant(&grant);
+        let mut access = store.engine.enter(store.now);
+        access.set_adds_data(true);
+        let key = store.key(&access, 0, NAME);
+        let meta = Meta { kind: KIND, ..Meta::default() };
+        let outcome =
+            access.lock(&key).write(&[Op::Patch { key, meta, delta: &delta(1, &[1; 5000]) }]);
+        access.fetch_missing_in_background();
+        drop(access);
+        sim::run_until_idle();
+        outcome
+    };
+    let rewrites = store.engine.stats().base_rewrites;
+    assert_eq!(write(0), Err(WriteError::Busy));
+    assert_eq!(store.engine.stats().base_rewrites, rewrites);
+    assert_eq!(write(1 << 20), Err(WriteError::Cold), "it asks for the base");
+    assert_eq!(write(0), Ok(()));
+    assert_eq!(write(0), Err(WriteError::Busy), "the next write waits again");
+}
+
+#[test]
 fn a_write_is_refused_while_its_new_base_does_not_fit_behind_the_open_segment() {
     let _simulation = Simulation::start(1);
     let store = with_compacted_value();
@@ -123,9 +150,7 @@ fn a_new_expiry_is_refused_if_the_value_is_too_damaged_for_a_new_base() {
     assert_eq!(write(&store, &[]), Err(WriteError::Damaged));
 }
 
-#[test]
-fn a_commit_that_needs_many_new_bases_waits_once_for_all() {
-    let _simulation = Simulation::start(1);
+fn with_compacted_values() -> (Store, Vec<[u8; 1]>) {
     let store = with_compacted_value();
     let names: Vec<[u8; 1]> = (b'a'..b'u').map(|letter| [letter]).collect();
     for name in &names {
@@ -135,21 +160,54 @@ fn a_commit_that_needs_many_new_bases_waits_once_for_all() {
     }
     compact(&store);
     names.iter().for_each(|name| _ = store.get(0, name).expect("the value"));
-    let rewrites = store.engine.stats().base_rewrites;
+    (store, names)
+}
 
+fn expire_in_transaction(store: &Store, names: &[[u8; 1]]) {
     store.run(|access| {
         access.set_blocking(true);
+        access.set_adds_data(false);
         access.begin(None).expect("not contended");
         access.let_transaction_wait();
-        for name in &names {
+        for name in names {
             let key = store.key(access, 0, name);
             let meta = Meta { kind: KIND, expiry_ms: 2 * NOW, ..Meta::default() };
             access.lock(&key).write(&[Op::Patch { key, meta, delta: &[] }])?;
         }
         Ok(access.commit()?)
     });
+}
+
+#[test]
+fn a_commit_that_needs_many_new_bases_waits_once_for_all() {
+    let _simulation = Simulation::start(1);
+    let (store, names) = with_compacted_values();
+    let rewrites = store.engine.stats().base_rewrites;
+    expire_in_transaction(&store, &names);
     assert!(store.engine.stats().base_rewrites >= rewrites + names.len() as u64 / 2);
     assert_eq!(sim::probe::take_marks().get("a commit waits for the disk"), Some(&1));
+}
+
+#[test]
+fn compaction_leaves_the_new_bases_of_a_waiting_commit_alone() {
+    let _simulation = Simulation::start(1);
+    let (store, names) = with_compacted_values();
+    let (core, has_ended) = (Arc::clone(store.engine.core()), Arc::new(AtomicBool::new(false)));
+    let (began, ended) = (core.log.submitted(), Arc::clone(&has_ended));
+    let observe = move || {
+        let mut latest = 0;
+        while !ended.load(Ordering::Relaxed) {
+            let from = core.collections.objects().rewriting_from();
+            latest = latest.max(if from == u64::MAX { 0 } else { from });
+            ferric_runtime::thread::yield_now();
+        }
+        latest
+    };
+    let observer = ferric_runtime::thread::spawn(observe);
+    expire_in_transaction(&store, &names);
+    has_ended.store(true, Ordering::Relaxed);
+    assert_eq!(observer.join().expect("no panic"), began);
+    assert_eq!(store.core().collections.objects().rewriting_from(), u64::MAX);
 }
 
 #[test]

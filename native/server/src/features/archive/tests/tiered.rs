@@ -117,3 +117,26 @@ fn a_snapshot_that_is_larger_than_the_disk_is_restored_into_the_cloud_tier() {
     write(&mut fixture, 3, 200);
     assert_restores_to_a_small_disk(fixture);
 }
+
+/// The new bases exceed the local limit, so the uploads would take away the first ones again.
+#[test]
+fn a_transaction_that_changes_more_than_the_local_limit_ends() {
+    const KEYS: u64 = 80;
+    let (dir, node) = (ArchiveDir::new(), Node::new());
+    let mut fixture = node.start(dir.options(false));
+    let mut random = fastrand::Rng::with_seed(1);
+    let value: String = (0..70_000).map(|_| random.alphanumeric()).collect();
+    (0..KEYS).for_each(|key| _ = fixture.run(&format!("SET {key} {value}")));
+    await_limit(&fixture);
+    let before = fixture.server.engine().stats().base_rewrites;
+
+    fixture.run("MULTI");
+    fixture.run("SET new value");
+    (0..KEYS).for_each(|key| _ = fixture.run(&format!("EXPIRE {key} 9000")));
+    let reply = fixture.run("EXEC");
+    assert_eq!(reply.matches(":1").count() as u64, KEYS, "{reply}");
+    // The bound allows for the further bases that compaction gives to values with deltas.
+    let written = fixture.server.engine().stats().base_rewrites - before;
+    assert!((KEYS / 2..=3 * KEYS).contains(&written), "{written}");
+    await_limit(&fixture);
+}
