@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 pub(crate) use load::{Load, Source};
-pub(crate) use queue::{IdleCursor, Job, Objects, RewriteJob, RewriteOutcome};
+pub(crate) use queue::{BaseHold, IdleCursor, Job, Objects, RewriteJob, RewriteOutcome};
 pub(crate) use table::Chains;
 
 use crate::base::deferred_free::DeferredFree;

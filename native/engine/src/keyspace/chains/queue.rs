@@ -78,21 +78,21 @@ pub(crate) struct Objects {
     /// The log position at which the running base rewrite began; `u64::MAX` if there is none.
     rewriting_from: AtomicU64,
     /// The position of each [`BaseHold`].
-    held_from: Mutex<Vec<u64>>,
+    held_from: Arc<Mutex<Vec<u64>>>,
     /// The thread has ended.
     ended: AtomicBool,
     waiters_called: Arc<dyn Fn() + Send + Sync>,
 }
 
-/// Keeps compaction away from the bases that are written for a commit, until it is dropped.
-pub(crate) struct BaseHold<'o> {
-    objects: &'o Objects,
+/// Keeps compaction away from the bases that are written for a command, until it is dropped.
+pub(crate) struct BaseHold {
+    held_from: Arc<Mutex<Vec<u64>>>,
     from: u64,
 }
 
-impl Drop for BaseHold<'_> {
+impl Drop for BaseHold {
     fn drop(&mut self) {
-        let mut held = self.objects.held_from.lock();
+        let mut held = self.held_from.lock();
         if let Some(at) = held.iter().position(|from| *from == self.from) {
             held.swap_remove(at);
         }
@@ -211,7 +211,7 @@ impl Objects {
             next_warning_s: AtomicU32::new(0),
             warnings: Mutex::default(),
             rewriting_from: AtomicU64::new(u64::MAX),
-            held_from: Mutex::default(),
+            held_from: Arc::default(),
             ended: AtomicBool::new(false),
             waiters_called,
         }
@@ -277,9 +277,9 @@ impl Objects {
         self.held_from.lock().iter().copied().fold(running, u64::min)
     }
 
-    pub(crate) fn hold_bases(&self, from: u64) -> BaseHold<'_> {
+    pub(crate) fn hold_bases(&self, from: u64) -> BaseHold {
         self.held_from.lock().push(from);
-        BaseHold { objects: self, from }
+        BaseHold { held_from: Arc::clone(&self.held_from), from }
     }
 
     pub(crate) fn set_rewriting_from(&self, position: u64) {

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::io::Error;
 use std::sync::Arc;
 use std::time::Duration;
+use std::vec;
 
 use crossbeam_epoch as epoch;
 use ferric_runtime::thread;
@@ -12,6 +13,7 @@ use crate::format::record::compressed::decompress;
 use crate::format::record::{Header, Kind, MAX_VALUE, View};
 use crate::format::spaces::RESERVED;
 use crate::keyspace::cache::{Candidate, Moved};
+use crate::keyspace::chains::{BaseHold, ColdValue, RewriteOutcome};
 use crate::keyspace::fetch::{ColdRef, Destination, Extent, Job, ReadHandler, Waiter, after_all};
 use crate::keyspace::missing::Missing;
 use crate::keyspace::shard::{CorruptValue, Shard, Space};
@@ -137,6 +139,11 @@ impl Core {
 
     /// [`Core::fetch`] for a caller that holds nothing while it waits; see [`crate::Engine::fetch`].
     pub(crate) fn fetch_in_turn(self: &Arc<Self>, mut missing: Missing, waiter: Waiter) {
+        let values = if missing.journal.is_none() { missing.take_rewrites() } else { Vec::new() };
+        if !values.is_empty() {
+            let hold = self.collections.objects().hold_bases(self.log.submitted());
+            return self.rewrite_in_turn(values.into_iter(), hold, waiter);
+        }
         let Some(waiter) = self.wait_for_rewrite(&mut missing, waiter) else { return };
         let Some((holder, wanted)) = missing.take_holder() else {
             return self.start_fetch(missing, waiter);
@@ -146,6 +153,27 @@ impl Core {
         holder.add_in_turn(&wanted, waiter, move |waiter| core.start_fetch(missing, waiter));
     }
 
+    /// Writes all bases that a command waits for. If it ran again after each, it would take
+    /// quadratic time, and the cloud tier would take away its first bases meanwhile.
+    fn rewrite_in_turn(
+        self: &Arc<Self>,
+        mut values: vec::IntoIter<ColdValue>,
+        hold: BaseHold,
+        waiter: Waiter,
+    ) {
+        let Some(value) = values.next() else {
+            drop(hold);
+            return waiter();
+        };
+        let core = Arc::clone(self);
+        let done = move |outcome: RewriteOutcome| {
+            // After a failure, the next attempt finds out why.
+            let rest = if outcome == RewriteOutcome::Done { values } else { Default::default() };
+            core.rewrite_in_turn(rest, hold, waiter);
+        };
+        self.collections.objects().request_rewrite(value, Box::new(done));
+    }
+
     /// Hands `waiter` to the conversion or base rewrite that its command waits for. Returns it if
     /// there is none.
     fn wait_for_rewrite(&self, missing: &mut Missing, waiter: Waiter) -> Option<Waiter> {
@@ -153,7 +181,7 @@ impl Core {
             journal.wait(waiter);
             return None;
         }
-        // A command needs few of them: it asks for the next one when it is run again.
+        // The caller has waited for the others, or asks for them when it is run again.
         let Some(&value) = missing.take_rewrites().first() else { return Some(waiter) };
         self.collections.objects().request_rewrite(value, Box::new(move |_| waiter()));
         None

@@ -189,6 +189,24 @@ fn a_commit_that_needs_many_new_bases_waits_once_for_all() {
 }
 
 #[test]
+fn a_command_that_needs_many_new_bases_runs_again_once_for_all() {
+    let _simulation = Simulation::start(1);
+    let (store, names) = with_compacted_values();
+    let (rewrites, mut runs) = (store.engine.stats().base_rewrites, 0);
+    store.run(|access| {
+        runs += 1;
+        access.set_adds_data(true);
+        let keys: Vec<_> = names.iter().map(|name| store.key(access, 0, name)).collect();
+        let meta = Meta { kind: KIND, expiry_ms: 2 * NOW, ..Meta::default() };
+        let ops: Vec<_> = keys.iter().map(|&key| Op::Patch { key, meta, delta: &[] }).collect();
+        Ok(access.acquire_all(&keys).expect("not contended").write(&ops)?)
+    });
+    assert!(store.engine.stats().base_rewrites >= rewrites + names.len() as u64 / 2);
+    assert_eq!(runs, 2);
+    assert_eq!(store.core().collections.objects().rewriting_from(), u64::MAX);
+}
+
+#[test]
 fn compaction_leaves_the_new_bases_of_a_waiting_commit_alone() {
     let _simulation = Simulation::start(1);
     let (store, names) = with_compacted_values();
