@@ -136,6 +136,17 @@ fn a_command_that_is_alone_is_refused_before_the_process_is_killed() {
 }
 
 #[test]
+fn a_transaction_is_stopped_while_the_process_still_has_the_memory_for_its_commit() {
+    let stopped_at = |purpose| {
+        let (account, _) = measured(60);
+        let _work = Work::begin(&account, 0);
+        (1..50).find(|mebibytes| ask(purpose, *mebibytes).is_some())
+    };
+    assert_eq!(stopped_at(Purpose::Replies), None);
+    assert!(stopped_at(Purpose::Writes).is_some_and(|mebibytes| mebibytes > 30));
+}
+
+#[test]
 fn a_second_buffer_is_refused_below_the_peak_of_the_first_if_its_memory_is_gone() {
     static FREE: AtomicU64 = AtomicU64::new(120 * MIB);
     let account = Account::new(BUDGET, None);

@@ -24,6 +24,8 @@ const STEP_BYTES: u64 = 256 << 10;
 /// A command that starts again gets this many times what it had reached, so that the repeated work
 /// is a fraction of the whole.
 const GROWTH_FACTOR: u64 = 3;
+/// About this many thirds of a transaction's charge for writes are allocated by its commit.
+const COMMIT_THIRDS: u64 = 2;
 /// After this many waits for the caches, a command goes ahead whether they have shrunk or not.
 const MAX_EVICTIONS: u32 = 8;
 /// How often a command starts again because it and others have exhausted the process's memory.
@@ -262,7 +264,9 @@ impl State {
         // memory from being freed. After that it may go nearer to the limit.
         let may_gain = self.exhaustions == 0
             || self.account.has_others(self.used() + self.queued + self.fetched);
-        if wanted <= SMALL_WORK_BYTES || !self.account.stops_request(growth, may_gain) {
+        // No measurement shows what only the commit will allocate: its lists, chains and records.
+        let promised = self.held[Purpose::Writes as usize] / 3 * COMMIT_THIRDS;
+        if wanted <= SMALL_WORK_BYTES || !self.account.stops_request(growth + promised, may_gain) {
             return None;
         }
         self.wanted = self.wanted.max(wanted);

@@ -9,6 +9,7 @@ use super::tentative::TentativeObject;
 use super::{Entry, Key, Op};
 use crate::format::error::WriteError;
 use crate::format::meta::{Change as ChangeKind, Meta};
+use crate::keyspace::chains::Chain;
 use crate::keyspace::object::{Codec, Malformed, Object};
 
 /// Keys and values that fit inline need no heap allocation.
@@ -19,6 +20,8 @@ const MAX_LINEAR_KEYS: usize = 16;
 
 /// The memory of a change besides its key and value: itself, and its entries in the commit's lists.
 pub(super) const CHANGE_BYTES: usize = size_of::<Change>() + 384;
+/// A delta on a value without an object may make the commit create a chain, and ask for a new base.
+const NEW_CHAIN_BYTES: usize = size_of::<Chain>() + 128;
 
 /// The pending writes. Keys are addressed by the numbers that their spaces had before the
 /// transaction.
@@ -151,7 +154,8 @@ impl Change {
             | Value::Patched(text, _)
             | Value::Borrowed(text, _) => (text.len(), 0),
         };
-        (CHANGE_BYTES + 2 * self.key.len() + len + len.max(decoded), len)
+        let chain = if matches!(self.value, Value::Delta(_)) { NEW_CHAIN_BYTES } else { 0 };
+        (CHANGE_BYTES + chain + 2 * self.key.len() + len + len.max(decoded), len)
     }
 
     /// A copy for a transaction that is never committed, and so needs no deltas once they are
