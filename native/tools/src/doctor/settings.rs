@@ -12,6 +12,7 @@ use super::finding::Finding;
 
 /// A round trip within one data center is well below this.
 const SLOW_ROUND_TRIP: Duration = Duration::from_millis(5);
+const MAX_MEASUREMENTS: usize = 5;
 
 pub(super) fn examine(settings: &Settings, effective: Effective, cores: usize) -> Vec<Finding> {
     let shards = for_settings(settings);
@@ -54,7 +55,7 @@ pub(super) fn access(settings: &Settings, effective: Effective) -> Finding {
 
 fn node(node: &Node) -> Finding {
     let address = format!("{}:{}", node.host, node.port);
-    match round_trip(&address) {
+    match shortest(|| round_trip(&address)) {
         Ok(time) => Finding::new("node", format!("{address} is open, round trip {time:.1?}")).advise_if(
             time > SLOW_ROUND_TRIP,
             "Every write waits for a round trip to another node. Keep the nodes in one network.",
@@ -64,8 +65,33 @@ fn node(node: &Node) -> Finding {
     }
 }
 
+/// On a busy machine, a single measurement may include a wait for the processor.
+fn shortest(mut measure: impl FnMut() -> Result<Duration>) -> Result<Duration> {
+    let mut shortest = measure()?;
+    for _ in 1..MAX_MEASUREMENTS {
+        if shortest > SLOW_ROUND_TRIP {
+            shortest = shortest.min(measure()?);
+        }
+    }
+    Ok(shortest)
+}
+
 fn round_trip(address: &str) -> Result<Duration> {
     let address = address.to_socket_addrs()?.next().ok_or(ErrorKind::NotFound)?;
     let before = Instant::now();
     TcpStream::connect_timeout(&address, Duration::from_secs(2)).map(|_| before.elapsed())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_slow_round_trip_is_measured_again() {
+        let of = |times_ms: &[u64]| {
+            let mut times = times_ms.iter().map(|ms| Ok(Duration::from_millis(*ms)));
+            shortest(|| times.next().expect("a further time")).expect("measured").as_millis()
+        };
+        assert_eq!([of(&[1]), of(&[25, 1]), of(&[30, 20, 40, 30, 30])], [1, 1, 20]);
+    }
 }
