@@ -34,6 +34,7 @@ fn main() -> Result<(), Failure> {
     let end = Instant::now() + duration;
     let run = |number| -> Result<(), Failure> {
         let mut mix = connect(number)?;
+        mix.may_time_out = true;
         while Instant::now() < end {
             let round = mix.round(WIDE_PERCENT, || Instant::now() < end);
             round.inspect_err(|why| eprintln!("client {number}: {why}"))?;

@@ -1,8 +1,8 @@
 //! A seeded mix of work that would overrun a small memory budget: every command family, sent in
 //! every way, over a few keys or over all of them.
 //!
-//! Work over many keys may be refused with `OOM`, but only as a whole. Any other error is a failure.
-//! The caller watches the memory.
+//! Work over many keys may be refused with `OOM`, but only as a whole, and a bounded wait for other
+//! clients may time out. Any other error is a failure. The caller watches the memory.
 
 mod families;
 
@@ -28,6 +28,10 @@ const FEW_KEYS: usize = 4;
 const MAX_HTTP_BODY_BYTES: usize = 8 << 20;
 /// Counts as a refusal, so that the mix does not depend on the speed of the machine.
 const TIMED_OUT: &str = "ERR Script killed";
+/// A query's timeout includes its wait for the transactions of other clients.
+const QUERY_TIMED_OUT: &str = "Timeout limit was reached";
+/// The bodies of other clients have used the memory for uploads, so no command has run.
+const UPLOAD_TIMED_OUT: &str = "ERR too many large requests";
 const NOISE_BYTES: usize = 1 << 20;
 
 /// Runs `ARGV` for each key but the first, which counts the runs, and returns all replies.
@@ -67,6 +71,8 @@ pub struct Mix<'h> {
     /// The key that each transaction increments, and how many have succeeded.
     counter: String,
     committed: i64,
+    /// Whether the long steps of other clients may make this one's waits time out.
+    pub may_time_out: bool,
     /// The steps that it has run.
     pub steps: u64,
     /// Those of them that were refused.
@@ -91,6 +97,7 @@ impl<'h> Mix<'h> {
             noise,
             counter,
             committed: 0,
+            may_time_out: false,
             steps: 0,
             refused: 0,
         })
@@ -176,9 +183,12 @@ impl<'h> Mix<'h> {
         };
         let errors = self.send(family, template, way, width).map_err(|why| failure(&why))?;
         let is_small = width <= FEW_KEYS && family.elements > 0 && !template.starts_with("FT.");
+        let has_waited =
+            |error: &str| error.contains(QUERY_TIMED_OUT) || error.starts_with(UPLOAD_TIMED_OUT);
         let is_refusal = |error: &str| {
             error.starts_with("OOM other requests")
                 || error.starts_with(TIMED_OUT)
+                || self.may_time_out && has_waited(error)
                 || !is_small && error.contains("memory")
         };
         let follows_refusal = |error: &str| error.starts_with("EXECABORT") && errors.len() > 1;
@@ -188,7 +198,11 @@ impl<'h> Mix<'h> {
         self.steps += 1;
         self.refused += u64::from(!errors.is_empty());
         if matches!(way, Way::Transaction | Way::Script | Way::HttpTransaction) {
-            let is_abort = |it: &String| it.contains("had no effect") || it.starts_with(TIMED_OUT);
+            let is_abort = |it: &String| {
+                it.contains("had no effect")
+                    || it.starts_with(TIMED_OUT)
+                    || it.starts_with(UPLOAD_TIMED_OUT)
+            };
             self.committed += i64::from(!errors.iter().any(is_abort));
             self.client.send(format!("INCRBY {} 0\r\n", self.counter).as_bytes())?;
             let counted = self.client.reply_within(REPLY_TIMEOUT)?.value;
