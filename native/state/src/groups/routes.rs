@@ -36,7 +36,7 @@ pub struct Routes {
     pub record: Record,
     served: SlotSet,
     /// The group serves all of its slots.
-    is_whole: bool,
+    pub is_whole: bool,
     /// A move is handing over slots.
     pub is_paused: bool,
     /// Another Raft cluster has taken the place of this group.

@@ -53,7 +53,7 @@ impl<'c> Batch<'c> {
         let keys = keys_of(entry, args).unwrap_or_default();
         // A queued command without keys follows its transaction, whose EXEC is admitted too.
         if keys.is_empty() && self.session.multi().is_some() && !entry.is(Trait::Immediate) {
-            return routes.is_sharded;
+            return routes.is_sharded || !routes.is_whole;
         }
         let is_elsewhere = |slot| routes.ownership_of(slot) != Ownership::Serves;
         match self.session.place_of(entry, args) {

@@ -127,6 +127,21 @@ fn the_only_voter_of_a_new_group_lets_a_write_for_all_groups_wait() {
 }
 
 #[test]
+fn the_only_voter_of_a_new_group_lets_a_transaction_with_once_wait() {
+    let mut world = World::new();
+    let mut splitting = Splitting::new(&world, 0, UPPER);
+    splitting.run_until(&mut world, Splitting::PAUSED - 1);
+    world.set_only_voter(Some(3));
+    let mut client = Client::socket(&world, 3);
+    let replies = client.run(&mut world, "MULTI; ONCE id 60; INCR a; EXEC");
+    assert_eq!(replies, "OK; QUEUED; QUEUED; (waiting)");
+    world.set_only_voter(None);
+    splitting.run_until(&mut world, Splitting::STEPS);
+    world.pass(300);
+    assert_eq!(client.receive(&mut world, 1), "[OK 1]");
+}
+
+#[test]
 fn an_embedded_call_reaches_any_group() {
     let (mut world, []) = two_groups([]);
     for node in [0, 2, 3] {
