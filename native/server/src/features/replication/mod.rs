@@ -9,6 +9,8 @@ pub(crate) mod standby;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use ferric_runtime::sync::Mutex;
+
 use crate::node::features::{Feature, FeatureMemory};
 use crate::node::server::Server;
 use crate::services::metrics::{Metric, counter, gauge};
@@ -41,6 +43,9 @@ pub(crate) struct Replication {
     pub saving: Saving,
     pub replicas: Replicas,
     pub source: Arc<source::state::State>,
+    /// Held from reading a standby's [record of copied users](standby::USERS_KEY) until storing it.
+    /// Otherwise a copy could put back a user that an erasure has removed meanwhile.
+    pub copying_users: Mutex<()>,
 }
 
 impl Replication {

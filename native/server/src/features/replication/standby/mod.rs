@@ -22,6 +22,7 @@ use ferric_engine::{Engine, Meta, NumberedPage, ReadError};
 use ferric_fields::{Reader, Writer};
 use ferric_values::string;
 
+use super::Replication;
 use super::replicas::history::Succession;
 use super::source::records::{Data, Position, stored_position};
 use crate::features::search::definitions;
@@ -77,6 +78,7 @@ pub fn store_copied_users(server: &Server, users: Users) -> Result<(), Fault> {
 
 /// Removes the names and password hashes of deleted users from that record, for an erasure.
 pub fn forget_deleted_users(server: &Server) -> Result<(), Fault> {
+    let _alone = Replication::of(server).copying_users.lock();
     let mut users = copied_users(server)?;
     let deleted = users.extract_if(.., |name, _| server.acl().find(name).is_none()).count();
     if deleted == 0 { Ok(()) } else { store_copied_users(server, users) }

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use crate::base::clock::steady_ms;
+use crate::features::replication::Replication;
 use crate::features::replication::source::state::shown;
 use crate::features::replication::standby::{
     Users, copied_users, is_protected, store_copied_users,
@@ -65,6 +66,7 @@ impl CopiedUsers {
 
     fn copy(&mut self, server: &Server) -> Outcome {
         let Some(wanted) = &self.wanted else { return Ok(()) };
+        let _alone = Replication::of(server).copying_users.lock();
         let stored = copied_users(server)?;
         let copied = self.copied.replace(wanted.clone()).unwrap_or_default();
         let mut changes = Vec::new();
@@ -106,4 +108,32 @@ impl CopiedUsers {
 /// Rules as this release shows them after it has parsed them.
 fn normalized(name: &[u8], rules: &[u8]) -> Vec<u8> {
     User::from_rules(name, rules).rules()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::features::replication::standby::forget_deleted_users;
+    use crate::testing::Fixture;
+
+    #[test]
+    fn a_copy_in_progress_does_not_put_back_an_erased_user() {
+        let fixture = Fixture::new();
+        let (server, mut copier) = (&fixture.server, CopiedUsers::default());
+        let mut copy = |users| {
+            copier.receive(false, users, Users::new());
+            assert_eq!(copier.update(server), [""; 0]);
+        };
+        for _ in 0..200 {
+            copy(Users::from([(b"ann".to_vec(), b"on".to_vec())]));
+            std::thread::scope(|scope| {
+                let copying = scope.spawn(|| copy(Users::new()));
+                while server.acl().find(b"ann").is_some() && !copying.is_finished() {
+                    std::hint::spin_loop();
+                }
+                forget_deleted_users(server).expect("stored");
+            });
+            assert_eq!(copied_users(server).expect("read"), Users::new());
+        }
+    }
 }
