@@ -303,7 +303,11 @@ def test_a_long_delete_delay_is_no_failure_of_bgrewriteaof(server, tmp_path):
     client("BGREWRITEAOF")
     wait_until("it has ended", lambda: client.info()["aof_rewrite_in_progress"] == "0")
     assert client.info()["aof_last_bgrewrite_status"] == "ok"
-    assert states(client("FERRICSTORE.ERASE", "STATUS"))["this server"] == "waiting"
+    # The status has a node's progress only once a second.
+    wait_until(
+        "it waits",
+        lambda: states(client("FERRICSTORE.ERASE", "STATUS"))["this server"] == "waiting",
+    )
 
 
 def test_only_an_archiver_that_deletes_gives_a_date(server, tmp_path):
