@@ -15,6 +15,10 @@ need() {
   command -v "$1" >/dev/null 2>&1 || skip "there is no $1 (Debian: $2)"
 }
 
+need_node() {
+  command -v npm >/dev/null 2>&1 || skip "there is no npm (Node.js 26, from nodejs.org)"
+}
+
 # install <list> <command>...: runs the command in an empty $INSTALLED, unless it holds what the list asks for.
 install() {
   local list="$1"
@@ -46,8 +50,7 @@ run_python() {
 
 # run_node <program>: with the packages of package.json, from npm.
 run_node() {
-  need node nodejs
-  need npm npm
+  need_node
   install package.json \
     npm --prefix "$INSTALLED" install --ignore-scripts --no-audit --no-fund --no-package-lock
   cmp --silent "$1" "$INSTALLED/$1" || cp "$1" "$INSTALLED/"
