@@ -2,10 +2,10 @@
 # docs/operations/deployment.md says how to run it.
 # It uses no feature of BuildKit, because Docker Engine 20.10 builds without that by default.
 
-FROM docker.io/library/node:22-bookworm-slim AS node
+FROM docker.io/library/node:26-bookworm-slim AS node
 FROM docker.io/mambaorg/micromamba:2 AS micromamba
 
-FROM docker.io/library/rust:1.95-slim-bookworm AS toolchain
+FROM docker.io/library/rust:1.100-slim-bookworm AS toolchain
 COPY --from=node /usr/local /opt/node
 COPY --from=micromamba /bin/micromamba /usr/local/bin/
 ENV PATH=$PATH:/opt/node/bin LC_ALL=C.UTF-8 FERRIC_OTP_DIR=/opt/otp

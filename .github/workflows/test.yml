@@ -48,7 +48,7 @@ jobs:
     timeout-minutes: 360
     container:
       # Debian 12 is the system that scripts/lib/setup installs packages on.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Several jobs need loop devices, network namespaces and control groups.
       options: --privileged --init --cgroupns private
     steps:
@@ -58,7 +58,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-node@v6
         with:
-          node-version: 20
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
@@ -70,9 +70,7 @@ jobs:
           path: |
             /usr/local/cargo/registry/cache
             /usr/local/cargo/registry/index
-            target/*/.fingerprint
             target/*/build
-            target/*/deps
           key: cargo-${{ matrix.job }}-${{ hashFiles('Cargo.*', '.github/workflows/test.yml') }}
       - uses: actions/cache@v5
         with:
@@ -94,9 +92,7 @@ jobs:
         env:
           JOB: ${{ matrix.job }}
       - name: Keep our own crates, which every commit rebuilds, out of the cache
-        run: |
-          find target -maxdepth 3 -path '*/deps/*' -type f \
-            \( -name '*ferric*' -o ! -name '*.*' \) -delete
+        run: rm -rf target/*/build/ferric-*
       - if: always()
         uses: actions/upload-artifact@v6
         with:

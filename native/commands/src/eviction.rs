@@ -290,7 +290,7 @@ impl Eviction {
                 return outcome.map(|()| true);
             }
         }
-        let mut victims: SmallVec<[Victim; NAME_BATCH_SIZE]> = SmallVec::from_slice(&[victim]);
+        let mut victims: SmallVec<Victim, NAME_BATCH_SIZE> = SmallVec::from(&[victim]);
         while victims.len() < NAME_BATCH_SIZE
             && let Some(victim) = access.victim(order, policy.volatile, samples, is_evictable)?
         {

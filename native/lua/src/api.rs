@@ -127,10 +127,10 @@ fn command(stack: Stack<'_>, raise: bool) -> Outcome {
 }
 
 /// The arguments of a command, including its name.
-type Args<'w> = SmallVec<[&'w [u8]; 16]>;
+type Args<'w> = SmallVec<&'w [u8], 16>;
 /// Indexes and texts of the numeric arguments. They are formatted here, so no Lua strings are
 /// needed.
-type Numbers = SmallVec<[(usize, DoubleText); 4]>;
+type Numbers = SmallVec<(usize, DoubleText), 4>;
 
 /// Appends the command's arguments to `args`: strings, and numbers at full precision.
 ///

@@ -48,7 +48,7 @@ impl Digest {
         let mut bytes = [0; 20];
         // One check at the end, because branches on random digits are mispredicted.
         let mut all_bits = 0;
-        for (byte, pair) in bytes.iter_mut().zip(text.chunks_exact(2)) {
+        for (byte, pair) in bytes.iter_mut().zip(text.as_chunks::<2>().0) {
             let high = DIGITS[usize::from(pair[0])];
             let low = DIGITS[usize::from(pair[1])];
             all_bits |= high | low;

@@ -59,7 +59,9 @@ pub(crate) fn check_caught(stack: Stack<'_>) -> Result<(), Thrown> {
     let is_short = stack.runtime.watch.is_short();
     // `coroutine.wrap` prefixes the message with a location.
     let has_none = || stack.to_text(-1).is_some_and(|text| text.ends_with(NO_MEMORY));
-    if is_short && stack.kind(-1) == Kind::Text && has_none() {
+    if is_short
+        && (stack.runtime.memory.has_refused() || stack.kind(-1) == Kind::Text && has_none())
+    {
         return Err(stop(stack, Stop::Long));
     }
     Ok(())

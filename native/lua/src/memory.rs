@@ -34,6 +34,8 @@ pub(crate) struct Memory {
     limit: Cell<usize>,
     /// The running script's limit.
     script_limit: Cell<usize>,
+    /// See [`Memory::has_refused`].
+    has_refused: Cell<bool>,
     pub(crate) meter: Cell<Option<Meter>>,
     /// One free list per size class.
     free: [Cell<Option<NonNull<Link>>>; MAX_SMALL_BYTES / SIZE_CLASS_BYTES],
@@ -61,6 +63,7 @@ impl Memory {
     /// Allows the state to grow by `more` bytes from now on. `None` removes the limit.
     pub(crate) fn allow(&self, more: Option<usize>) {
         self.script_limit.set(more.map_or(0, |more| self.held.get().saturating_add(more)));
+        self.has_refused.set(false);
         self.enforce();
     }
 
@@ -83,6 +86,12 @@ impl Memory {
         limit != 0 && self.held.get() > limit
     }
 
+    /// Whether an allocation has been refused since [`Memory::allow`]. Lua's error does not always
+    /// say so: a stack that cannot grow is reported as too many arguments or results.
+    pub(crate) fn has_refused(&self) -> bool {
+        self.has_refused.get()
+    }
+
     /// Whether the meter allows an output of `len` bytes beside the state, and its copy in it.
     pub(crate) fn admits_output(&self, len: usize) -> bool {
         self.meter.get().is_none_or(|meter| meter(self.held.get() + 2 * len))
@@ -93,6 +102,7 @@ impl Memory {
         let limit = self.limit.get();
         let wanted = self.held.get().saturating_add(more);
         if limit != 0 && wanted > limit {
+            self.has_refused.set(true);
             return false;
         }
         let is_denied = self.meter.get().is_some_and(|meter| !meter(wanted));
@@ -100,7 +110,9 @@ impl Memory {
             // A native function gets its memory, and fails when it returns.
             self.script_limit.set(1);
         }
-        limit == 0 || !is_denied
+        let is_refused = limit != 0 && is_denied;
+        self.has_refused.update(|earlier| earlier || is_refused);
+        !is_refused
     }
 
     /// Allocates from the global allocator. Returns null on failure.

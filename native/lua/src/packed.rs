@@ -213,7 +213,7 @@ fn unpack(stack: Stack<'_>) -> Outcome {
                 at += length + 1;
             }
             _ => {
-                let mut bytes: smallvec::SmallVec<[u8; MAX_INTEGER]> = bytes.into();
+                let mut bytes: smallvec::SmallVec<u8, MAX_INTEGER> = bytes.into();
                 format.ordered(&mut bytes);
                 stack.push_number(number(option, &bytes));
             }

@@ -122,7 +122,7 @@ fn command_keys(command: Vec<Binary<'_>>) -> Vec<Binary<'_>> {
     keys.iter().map(|key| command[key.position]).collect()
 }
 
-fn arguments<'a>(command: ListIterator<'a>) -> NifResult<SmallVec<[&'a [u8]; INLINE_ARGS]>> {
+fn arguments<'a>(command: ListIterator<'a>) -> NifResult<SmallVec<&'a [u8], INLINE_ARGS>> {
     command.map(|word| word.decode::<Binary<'a>>().map(|word| word.as_slice())).collect()
 }
 

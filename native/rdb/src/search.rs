@@ -108,9 +108,9 @@ impl SearchIndex {
             }
     }
 
-    fn synonyms(&self) -> Option<BTreeSet<&[Vec<u8>]>> {
+    fn synonyms(&self) -> Option<BTreeSet<&[Vec<u8>; 2]>> {
         let [kind, _, pairs @ ..] = &self.arguments[..] else { return None };
-        (kind == SYNONYMS).then(|| pairs.chunks_exact(2).collect())
+        (kind == SYNONYMS).then(|| pairs.as_chunks::<2>().0.iter().collect())
     }
 
     /// The commands that create it, which succeed if it exists.

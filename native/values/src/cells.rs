@@ -434,6 +434,6 @@ mod tests {
         cells.set(50 << 20, [1]);
         assert!(image(&cells, usize::MAX).len() < CHUNK + 16);
         assert!(!cells.overwrite((100 << 20) - 1, b"ab") && cells.overwrite(CHUNK - 1, b"ab"));
-        assert_eq!((cells.view().get(CHUNK - 1), cells.view().get(CHUNK)), ([b'a'], [b'b']));
+        assert_eq!((cells.view().get(CHUNK - 1), cells.view().get(CHUNK)), (*b"a", *b"b"));
     }
 }

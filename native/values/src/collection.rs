@@ -202,7 +202,7 @@ impl<'l, T: Collection> StoredValue<'l, T> {
         }
         let Some(image) = self.image else {
             let translated = self.root_delta(delta)?.map(SmallVec::from_vec);
-            let delta = translated.unwrap_or_else(|| SmallVec::from_slice(delta));
+            let delta = translated.unwrap_or_else(|| SmallVec::from(delta));
             return Ok(ValueChange::Patch { meta, delta });
         };
         if image.len().max(delta.len()) <= MAX_PACKED
@@ -244,7 +244,7 @@ pub enum ValueChange {
         /// Type, flags and expiry afterwards.
         meta: Meta,
         /// The delta. If it is empty, only `meta` changes.
-        delta: SmallVec<[u8; SHORT_DELTA]>,
+        delta: SmallVec<u8, SHORT_DELTA>,
     },
     /// Deletes the key, if it exists.
     Delete,

@@ -14,7 +14,7 @@ const MAX_RESERVED_NAMES: usize = 8192;
 
 /// Element states by name. Nothing is recorded for a command that names only one element.
 pub struct PendingEdits<'a, T> {
-    linear: SmallVec<[(&'a [u8], T); 1]>,
+    linear: SmallVec<(&'a [u8], T), 1>,
     hashed: HashMap<&'a [u8], T, Keyed>,
     names: usize,
     /// The [`filter_bit`] of each name in `linear`, which spares most searches.

@@ -12,7 +12,7 @@ defmodule FerricStore.Notices do
   @targets ~w(x86_64-unknown-linux-gnu aarch64-unknown-linux-gnu)
 
   # These have no licence file, and offer Apache-2.0, whose text names no copyright holder.
-  @apache_crates ~w(fxhash geo geo-types i_overlay rstar rustler rustler_codegen)
+  @apache_crates ~w(fxhash i_overlay rstar rustler rustler_codegen)
   # The standard library contains these, but its notices omit them. All offer Apache-2.0.
   @backtrace_crates ~w(addr2line adler2 miniz_oxide object)
   @elixir_applications ~w(eex elixir iex logger)

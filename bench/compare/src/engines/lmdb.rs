@@ -1,7 +1,7 @@
 //! LMDB: a transaction for each write, one for the reads of a call.
 
 use heed::types::Bytes;
-use heed::{Database, Env, EnvFlags, EnvOpenOptions, WithTls};
+use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions, WithTls};
 
 use crate::Failure;
 use crate::store::{Setup, Store};
@@ -15,7 +15,7 @@ const MAX_READERS: u32 = 256;
 /// An open LMDB environment.
 pub struct Lmdb {
     env: Env<WithTls>,
-    keys: Database<Bytes, Bytes>,
+    keys: Database<'static, Bytes, Bytes>,
 }
 
 impl Store for Lmdb {
@@ -30,10 +30,10 @@ impl Store for Lmdb {
         // SAFETY: the directory is private to this run, so nothing else changes or truncates the
         // mapped file.
         let env = unsafe { options.open(setup.dir)? };
-        let mut transaction = env.write_txn()?;
-        let keys = env.create_database(&mut transaction, None)?;
-        transaction.commit()?;
-        Ok(Lmdb { env, keys })
+        let keys = env.create_databases_and_commit(env.write_txn()?, |opener, transaction| {
+            opener.create_database(transaction, None).map(CommitOrAbort::<_, ()>::Commit)
+        })?;
+        Ok(Lmdb { env, keys: keys.unwrap_commit() })
     }
 
     fn put_all<'p>(

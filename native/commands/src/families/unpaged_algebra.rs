@@ -20,7 +20,7 @@ const MEMBERS_PER_STEP: usize = 1024;
 const MAX_LOOKUPS: usize = 4 * MAX_KEYS;
 
 /// One number for each input: its size, or its position.
-pub(super) type PerInput = SmallVec<[usize; 8]>;
+pub(super) type PerInput = SmallVec<usize, 8>;
 
 /// The sets and sorted sets that a command has looked up. Only one can be borrowed at a time.
 pub(super) struct Sources<'s, 'a, 'e> {

@@ -31,7 +31,7 @@ pub fn tend(locked: &mut Locked<'_, '_>, changes: &[(Key<'_>, ValueChange)]) -> 
     Ok(())
 }
 
-fn ops<'a>(changes: &'a [(Key<'a>, ValueChange)]) -> SmallVec<[Op<'a>; 2]> {
+fn ops<'a>(changes: &'a [(Key<'a>, ValueChange)]) -> SmallVec<Op<'a>, 2> {
     changes.iter().map(|(key, change)| change.op(*key)).collect()
 }
 

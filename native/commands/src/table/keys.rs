@@ -29,7 +29,7 @@ pub struct KeyAt {
 }
 
 /// Keys of one command; most have few.
-pub type Keys = SmallVec<[KeyAt; 8]>;
+pub type Keys = SmallVec<KeyAt, 8>;
 
 /// First key, last key and step as in COMMAND INFO's fields 4 to 6.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

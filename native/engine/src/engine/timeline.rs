@@ -82,13 +82,14 @@ impl TimelineFile {
         if crc32c::crc32c(&bytes[4..]) != u32_at(&bytes, 0) || u64_at(&bytes, 8) != files.log_id {
             return Ok(None);
         }
-        let entries = bytes[HEADER..UPLOADS].chunks_exact(ENTRY).filter(|entry| entry[0] != 0);
+        let entries =
+            bytes[HEADER..UPLOADS].as_chunks::<ENTRY>().0.iter().filter(|entry| entry[0] != 0);
         let pins = entries.map(|entry| {
             let (frame, address) = (u64_at(entry, NAME), u64_at(entry, NAME + 8));
             (std::array::from_fn(|at| entry[at]), LogPosition { frame, address })
         });
         let (timeline, is_shared) = (Timeline(u64_at(&bytes, 16)), bytes[4] == 1);
-        let uploads = bytes[UPLOADS..].chunks_exact(UPLOAD);
+        let uploads = bytes[UPLOADS..].as_chunks::<UPLOAD>().0.iter();
         let uploads = uploads.map(|it| Upload { writer: u64_at(it, 0), end: u64_at(it, 8) });
         let uploads = uploads.filter(|upload| upload.writer != 0).collect();
         let lineage = Lineage { uploads, diverged_from: u64_at(&bytes, 24) };
@@ -101,11 +102,14 @@ impl TimelineFile {
         bytes[8..16].copy_from_slice(&files.log_id.to_le_bytes());
         bytes[16..24].copy_from_slice(&self.timeline.0.to_le_bytes());
         bytes[24..32].copy_from_slice(&self.lineage.diverged_from.to_le_bytes());
-        for (entry, (name, at)) in bytes[HEADER..UPLOADS].chunks_exact_mut(ENTRY).zip(&self.pins) {
+        for (entry, (name, at)) in
+            bytes[HEADER..UPLOADS].as_chunks_mut::<ENTRY>().0.iter_mut().zip(&self.pins)
+        {
             let fields = [&name[..], &at.frame.to_le_bytes(), &at.address.to_le_bytes()];
             entry.copy_from_slice(&fields.concat());
         }
-        for (entry, upload) in bytes[UPLOADS..].chunks_exact_mut(UPLOAD).zip(&self.lineage.uploads)
+        for (entry, upload) in
+            bytes[UPLOADS..].as_chunks_mut::<UPLOAD>().0.iter_mut().zip(&self.lineage.uploads)
         {
             entry.copy_from_slice([upload.writer, upload.end].map(u64::to_le_bytes).as_flattened());
         }

@@ -99,7 +99,7 @@ impl Marker {
         let own = self.identity()?;
         // Whether birth times can be read depends on the kernel and on a container's filters.
         let is_younger = birth_ns != 0 && own.birth_ns != 0 && birth_ns != own.birth_ns;
-        let values = bytes[8 * HEADER_WORDS..].chunks_exact(8).take(count as usize);
+        let values = bytes[8 * HEADER_WORDS..].as_chunks::<8>().0.iter().take(count as usize);
         let values = values.map(|word| u64_at(word, 0)).collect();
         let stamp =
             Stamp { changed_ns: u64_at(&bytes, STAMP_AT), inode: u64_at(&bytes, STAMP_AT + 8) };

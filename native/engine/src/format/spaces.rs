@@ -50,7 +50,7 @@ impl SpaceTable {
         if value.len() < 4 || !value.len().is_multiple_of(4) {
             return None;
         }
-        let mut numbers = value.chunks_exact(4).map(|bytes| u32_at(bytes, 0));
+        let mut numbers = value.as_chunks::<4>().0.iter().map(|bytes| u32_at(bytes, 0));
         let table = SpaceTable { next: numbers.next()?, ids: numbers.collect() };
         let distinct: HashSet<u32> = table.ids.iter().copied().collect();
         let valid = table.next <= MAX_SPACE_ID

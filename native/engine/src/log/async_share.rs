@@ -115,7 +115,7 @@ impl Log {
         let AsyncShare { bytes, end, .. } = &self.async_share;
         let next = self.next_address();
         let begin = |end| (end == UNUSED).then(|| next + bytes.load(Relaxed));
-        end.fetch_update(Relaxed, Relaxed, begin).err().is_none_or(|end| next < end)
+        end.try_update(Relaxed, Relaxed, begin).err().is_none_or(|end| next < end)
     }
 
     /// See [`Engine::wait_for_async_share`](crate::Engine::wait_for_async_share).

@@ -70,7 +70,7 @@ impl FrameHolds {
     }
 
     fn update(&self, change: impl FnMut(u64) -> Option<u64>) -> Option<u64> {
-        self.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, change).ok()
+        self.0.try_update(Ordering::SeqCst, Ordering::SeqCst, change).ok()
     }
 
     pub(super) fn any(&self) -> bool {
@@ -109,9 +109,9 @@ impl FrameHold<'_> {
         guard: &Guard,
         placed: &mut dyn FnMut(u64),
     ) -> Result<(), WriteError> {
-        let mut all: SmallVec<[Write<'_>; 4]> = SmallVec::with_capacity(1 + writes.len());
+        let mut all: SmallVec<Write<'_>, 4> = SmallVec::with_capacity(1 + writes.len());
         all.push(Write { lead: label, ..NOTE });
-        all.extend_from_slice(writes);
+        all.extend_from_slice_copy(writes);
         self.log.append_in(writer, &all, guard, |number, address| {
             if number > 0 {
                 placed(address);

@@ -23,7 +23,7 @@ const FORMAT_3: &[u8] = include_bytes!("../data/format-3.lz4");
 fn unpack(store: &[u8]) -> Arc<SimIo> {
     let io = Arc::new(SimIo::new());
     io.create_dir(Path::new("/store")).expect("created");
-    let files = lz4_flex::decompress_size_prepended(store).expect("intact");
+    let files = lz4_flex::block::decompress_size_prepended(store).expect("intact");
     let mut rest = &files[..];
     let take = |rest: &mut &[u8], len: usize| {
         let (part, behind) = rest.split_at(len);

@@ -42,7 +42,7 @@ pub(super) struct Matcher<'m> {
     watch: &'m Watch,
     steps: u32,
     depth: usize,
-    captures: SmallVec<[Capture; 4]>,
+    captures: SmallVec<Capture, 4>,
 }
 
 impl<'m> Matcher<'m> {

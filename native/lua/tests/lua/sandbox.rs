@@ -163,6 +163,20 @@ fn a_coroutine_without_memory_has_its_script_run_again() {
 }
 
 #[test]
+fn a_stack_without_memory_has_its_script_run_again() {
+    let short = Allowance { memory: 64 << 10, work: Some(u64::MAX - 1), ..LONG };
+    for script in [
+        "return select('#', unpack({}, 1, 7000))",
+        "return select('#', string.rep('x', 7000):byte(1, -1))",
+        "return select('#', pcall(unpack, {}, 1, 7000))",
+        "return select('#', coroutine.resume(coroutine.create(function() unpack({}, 1, 7000) end)))",
+    ] {
+        let (end, _) = run_for(&Interpreter::new("7.0.0"), script, short);
+        assert!(matches!(end, End::Stopped(Stop::Long)), "{script}: {end:?}");
+    }
+}
+
+#[test]
 fn a_long_text_is_not_compiled_in_a_short_run() {
     let interpreter = Interpreter::new("7.0.0");
     let short = Allowance { work: Some(10_000), ..LONG };

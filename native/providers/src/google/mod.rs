@@ -40,6 +40,8 @@ pub(crate) fn build(
         .with_bucket_name(bucket)
         .with_base_url(endpoint.as_str().trim_end_matches('/'))
         .with_retry(connection::retry())
+        // A batch would hide each deletion's status in a successful response.
+        .with_disable_bulk_delete(true)
         .with_http_connector(transport.clone());
     let store = if let Some(key) = &options.service_account_key {
         let built = builder.with_service_account_key(key.expose()).build();

@@ -39,6 +39,12 @@ fn a_404_from_the_metadata_service_is_not_a_missing_object() {
 }
 
 #[test]
+fn deleting_a_missing_object_succeeds() {
+    let (endpoint, _) = serve("404 Not Found", "<Code>NoSuchKey</Code>");
+    assert_eq!(open_at(&endpoint, &serve("200 OK", TOKEN).0).delete("a"), Ok(()));
+}
+
+#[test]
 fn a_failed_precondition_without_an_object_is_not_an_existing_object() {
     let body = "<Code>PreconditionFailed</Code><Details>A policy forbids it.</Details>";
     let bucket = open_at(&serve("412 Precondition Failed", body).0, &serve("200 OK", TOKEN).0);

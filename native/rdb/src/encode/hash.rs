@@ -31,7 +31,7 @@ impl Writer {
         }
         if !pack.is_portable() {
             let texts = pack.into_texts();
-            let fields = texts.chunks_exact(2).map(|it| (&it[0][..], &it[1][..]));
+            let fields = texts.as_chunks::<2>().0.iter().map(|it| (&it[0][..], &it[1][..]));
             return self.hash(fields.len(), fields);
         }
         self.begin(ValueType::HashListpack);
@@ -107,7 +107,8 @@ impl Writer {
         if !pack.is_portable() {
             let texts = pack.into_texts();
             let expiry = |text| canonical_integer(text).map_or(0, |at_ms| at_ms as u64);
-            let fields = texts.chunks_exact(3).map(|it| (&it[0][..], &it[1][..], expiry(&it[2])));
+            let fields =
+                texts.as_chunks::<3>().0.iter().map(|it| (&it[0][..], &it[1][..], expiry(&it[2])));
             return self.expiring_hash(fields.len(), earliest, fields);
         }
         self.begin(ValueType::HashListpackEx);

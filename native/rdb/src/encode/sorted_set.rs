@@ -41,7 +41,7 @@ impl Writer {
         if !pack.is_portable() {
             let texts = pack.into_texts();
             let score = |text| str::from_utf8(text).ok().and_then(|it| it.parse().ok());
-            let members = texts.chunks_exact(2).rev();
+            let members = texts.as_chunks::<2>().0.iter().rev();
             let members = members.map(|it| (&it[0][..], score(&it[1]).expect("a printed score")));
             return self.sorted_set(members.len(), members);
         }

@@ -92,13 +92,13 @@ impl Groups {
         {
             return self.push_by_text(text, reducers, row, meter);
         }
-        let mut chosen: SmallVec<[usize; 4]> = SmallVec::from_elem(0, keys.len());
+        let mut chosen: SmallVec<usize, 4> = std::iter::repeat_n(0, keys.len()).collect();
         loop {
             meter.spend(1 + keys.len() + reducers.len())?;
             let element = |(key, at): (&usize, &usize)| {
                 choices(row.cell(*key)).get(*at).unwrap_or(&Cell::Null)
             };
-            let key: SmallVec<[&Cell; 4]> = keys.iter().zip(&chosen).map(element).collect();
+            let key: SmallVec<&Cell, 4> = keys.iter().zip(&chosen).map(element).collect();
             self.group(&key, reducers, meter)?.add(reducers, row, meter)?;
             let has_next = |at: &usize| chosen[*at] + 1 < choices(row.cell(keys[*at])).len();
             let Some(advancing) = (0..keys.len()).rfind(has_next) else { return Ok(()) };

@@ -17,7 +17,7 @@ pub(crate) struct SortColumn {
 }
 
 pub(super) struct SortEntry {
-    keys: SmallVec<[Cell; 1]>,
+    keys: SmallVec<Cell, 1>,
     /// The row's position in the input, which breaks ties.
     place: u32,
     /// `None` in a selection.

@@ -55,7 +55,7 @@ impl Coordinate for Point {
 }
 
 pub(crate) struct OrderedIndex<T> {
-    values: Column<SmallVec<[T; 1]>>,
+    values: Column<SmallVec<T, 1>>,
     tree: BTreeSet<(u64, DocId)>,
     /// Heap memory of the documents with several values.
     spilled_bytes: usize,
@@ -72,7 +72,7 @@ impl<T: Coordinate> OrderedIndex<T> {
     }
 
     pub fn memory_bytes(&self, slots: usize) -> usize {
-        let column_bytes = slots * Column::<SmallVec<[T; 1]>>::SLOT_BYTES;
+        let column_bytes = slots * Column::<SmallVec<T, 1>>::SLOT_BYTES;
         column_bytes + self.tree.len() * ENTRY_BYTES + self.spilled_bytes
     }
 
@@ -89,7 +89,7 @@ impl<T: Coordinate> OrderedIndex<T> {
 
     fn store(&mut self, id: DocId, values: &[T]) {
         self.spilled_bytes += spilled_bytes(values);
-        self.values.set(id, SmallVec::from_slice(values));
+        self.values.set(id, SmallVec::from(values));
     }
 
     /// The documents of `within` that have a value whose number is from `min` to `max`.

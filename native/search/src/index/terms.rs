@@ -15,7 +15,7 @@ use crate::schema::Stemming;
 
 /// Terms with their positions, sorted. A term's occurrences are adjacent, so one binary search
 /// yields its frequency and its positions.
-type Occurrences = SmallVec<[(TermId, u32); 2]>;
+type Occurrences = SmallVec<(TermId, u32), 2>;
 
 pub(crate) struct TermIndex {
     pub dictionary: Dictionary,
@@ -111,7 +111,7 @@ impl TermIndex {
         let first_term = occurrences.first().map(|(term, _)| self.dictionary.text(*term));
         let own_key = (self.sort_keys.get(id).as_ref())
             .filter(|key| !first_term.is_some_and(|text| Arc::ptr_eq(text, key)));
-        let spilled = occurrences.len() > occurrences.inline_size();
+        let spilled = occurrences.len() > Occurrences::inline_size();
         own_key.map_or(0, |key| SHARED_BYTES + key.len())
             + if spilled { ALLOCATION_BYTES + size_of_val(&occurrences[..]) } else { 0 }
     }

@@ -39,7 +39,7 @@ pub(crate) struct QueryOptions<'a> {
 
 impl<'a> QueryOptions<'a> {
     pub fn parameter(&self, name: &[u8]) -> Result<&'a [u8]> {
-        let pair = self.parameters.chunks_exact(2).find(|pair| pair[0] == name);
+        let pair = self.parameters.as_chunks::<2>().0.iter().find(|pair| pair[0] == name);
         pair.map(|pair| pair[1]).ok_or_else(|| invalid!("No such parameter `{}`", excerpt(name)))
     }
 }

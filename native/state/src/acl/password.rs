@@ -95,7 +95,7 @@ impl Password {
         if text.len() != DIGITS {
             return None;
         }
-        for (byte, pair) in bytes.iter_mut().zip(text.chunks_exact(2)) {
+        for (byte, pair) in bytes.iter_mut().zip(text.as_chunks::<2>().0) {
             *byte = value(pair[0])? << 4 | value(pair[1])?;
         }
         Some(Password::Digest(bytes))

@@ -26,7 +26,7 @@ impl Client {
     /// Records that the client has read some output. A worker may end the reply meanwhile.
     pub fn note_streamed(&self) {
         let advance = |before: u64| (before != 0).then(|| steady_ms().max(before));
-        let _ = self.streamed_ms.fetch_update(Relaxed, Relaxed, advance);
+        let _ = self.streamed_ms.try_update(Relaxed, Relaxed, advance);
     }
 
     /// Whether a streamed reply has not advanced for [`STALL_TIMEOUT_MS`].

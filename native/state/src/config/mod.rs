@@ -258,7 +258,7 @@ impl Config {
     pub fn is_save_due(&self, seconds: u64, changes: impl Fn() -> u64) -> bool {
         let points = String::from_utf8_lossy(&self.save_points.read()).into_owned();
         let numbers: Vec<u64> = points.split(' ').flat_map(str::parse).collect();
-        numbers.chunks_exact(2).any(|point| seconds >= point[0] && changes() >= point[1])
+        numbers.as_chunks::<2>().0.iter().any(|point| seconds >= point[0] && changes() >= point[1])
     }
 
     /// The files that Redis's backup jobs copy.

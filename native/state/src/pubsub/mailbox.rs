@@ -285,7 +285,7 @@ impl Mailbox {
     }
 
     /// Removes messages of about `limit` bytes. Also returns whether none are left.
-    fn pop(&self, limit: usize) -> (SmallVec<[Chunk; 1]>, bool) {
+    fn pop(&self, limit: usize) -> (SmallVec<Chunk, 1>, bool) {
         let mut state = self.state.lock();
         let (mut count, mut size) = (0, 0);
         while size < limit
@@ -294,7 +294,7 @@ impl Mailbox {
             size += chunk.size();
             count += 1;
         }
-        let taken: SmallVec<[Chunk; 1]> = state.chunks.drain(..count).collect();
+        let taken: SmallVec<Chunk, 1> = state.chunks.drain(..count).collect();
         state.len -= taken.iter().map(Chunk::len).sum::<usize>();
         self.bytes.store(self.bytes().saturating_sub(size), Ordering::Release);
         let all = state.chunks.is_empty();

@@ -23,7 +23,7 @@ pub struct Listing {
 impl Listing {
     /// What a command with the trait `ListsKeys` depends on.
     pub fn of(db: u16, args: Args<'_>) -> Listing {
-        let options = args.get(2..).unwrap_or_default().chunks_exact(2);
+        let options = args.get(2..).unwrap_or_default().as_chunks::<2>().0.iter();
         let value_of = |name| options.clone().rfind(|it| is_option(it[0], name)).map(|it| it[1]);
         let pattern =
             if is_option(args[0], "keys") { args.get(1).copied() } else { value_of("match") };

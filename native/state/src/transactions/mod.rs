@@ -32,7 +32,7 @@ pub struct Multi {
 }
 
 /// The arguments of a queued command.
-pub type QueuedArgs<'w> = SmallVec<[&'w [u8]; 8]>;
+pub type QueuedArgs<'w> = SmallVec<&'w [u8], 8>;
 
 /// A stored command that waits for something other than EXEC.
 pub struct Queued {
@@ -143,7 +143,7 @@ impl Multi {
 
 /// The shards that a transaction locks at its beginning.
 pub struct Shards {
-    needed: SmallVec<[u16; 8]>,
+    needed: SmallVec<u16, 8>,
     /// The store's number of shards.
     count: u16,
 }

@@ -38,7 +38,7 @@ pub(super) fn largest(connection: &mut Connection, options: &Options) -> Outcome
         });
         let mut replies = Vec::new();
         exchange(connection, questions, |reply| replies.push(reply))?;
-        for (name, replies) in names().zip(replies.chunks_exact(2)) {
+        for (name, replies) in names().zip(replies.as_chunks::<2>().0) {
             match replies {
                 [error @ Value::Error(_), _] | [_, error @ Value::Error(_)] => {
                     eprintln!("{}: {}", quoted(name), text(error))

@@ -228,7 +228,7 @@ pub(crate) fn items(value: &Value) -> &[Value] {
 pub(crate) fn pairs(value: &Value) -> Vec<(&Value, &Value)> {
     match value {
         Value::Map(pairs) => pairs.iter().map(|(name, value)| (name, value)).collect(),
-        _ => items(value).chunks_exact(2).map(|pair| (&pair[0], &pair[1])).collect(),
+        _ => items(value).as_chunks::<2>().0.iter().map(|pair| (&pair[0], &pair[1])).collect(),
     }
 }
 

@@ -161,7 +161,7 @@ mod tests {
     fn pairs(fixture: &mut Fixture, command: &str) -> Fields {
         let reply = fixture.run(command);
         let words: Vec<_> = reply.split("\r\n").skip(2).step_by(2).collect();
-        Fields(words.chunks_exact(2).map(|it| (it[0].into(), it[1].into())).collect())
+        Fields(words.as_chunks::<2>().0.iter().map(|it| (it[0].into(), it[1].into())).collect())
     }
 
     #[test]

@@ -204,7 +204,7 @@ impl<'k> Probe<'k> {
                 if self.is_last_page(reply, 1) { Step::Done } else { Step::List }
             }
             Step::SortedSet => {
-                for pair in reply.items().chunks_exact(2) {
+                for pair in reply.items().as_chunks::<2>().0 {
                     // Servers print scores differently, and some lose the sign of zero.
                     let score = pair[1].parse::<f64>()? + 0.0;
                     self.append_element(chain(pair[0].hash(), score.to_bits().into()));

@@ -59,7 +59,8 @@ impl Reply {
 
     /// The value of a name in a list of names and values.
     pub(super) fn field(&self, name: &str) -> &Reply {
-        let pair = self.items().chunks_exact(2).find(|pair| pair[0].bytes() == name.as_bytes());
+        let pair =
+            self.items().as_chunks::<2>().0.iter().find(|pair| pair[0].bytes() == name.as_bytes());
         pair.map_or(&Reply::Null, |pair| &pair[1])
     }
 

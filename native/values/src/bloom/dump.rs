@@ -97,7 +97,7 @@ fn locate(layers: &[Layer], mut at: u64) -> Option<(usize, u64, u64)> {
 /// returns 0 and no bytes.
 pub fn part(view: View<'_>, position: u64) -> (u64, Vec<u8>) {
     let (_, layers) = view.parts();
-    let shapes: SmallVec<[Layer; 4]> = layers.iter().map(|(layer, _)| *layer).collect();
+    let shapes: SmallVec<Layer, 4> = layers.iter().map(|(layer, _)| *layer).collect();
     let Some((number, at, left)) = position.checked_sub(1).and_then(|at| locate(&shapes, at))
     else {
         return (0, Vec::new());

@@ -216,7 +216,7 @@ impl Object for Bloom {
 }
 
 /// Parses an image's header: the growth factor and the layers.
-fn read_head(reader: &mut Reader<'_>) -> Result<(u32, SmallVec<[Layer; 4]>), Malformed> {
+fn read_head(reader: &mut Reader<'_>) -> Result<(u32, SmallVec<Layer, 4>), Malformed> {
     let growth = u32::try_from(reader.number()?).map_err(|_| Malformed)?;
     let (mut layers, mut bytes) = (SmallVec::new(), 0);
     for _ in 0..reader.size()? {
@@ -240,7 +240,7 @@ pub enum View<'b> {
 }
 
 /// Layers for reading.
-type Layers<'b> = SmallVec<[(Layer, cells::View<'b>); 4]>;
+type Layers<'b> = SmallVec<(Layer, cells::View<'b>), 4>;
 
 impl<'b> View<'b> {
     /// The growth factor (0 if the filter does not grow) and the layers. Empty for a malformed
@@ -271,7 +271,7 @@ impl<'b> View<'b> {
     }
 
     /// The parameters of each layer.
-    pub fn layers(self) -> SmallVec<[Layer; 4]> {
+    pub fn layers(self) -> SmallVec<Layer, 4> {
         self.parts().1.iter().map(|(layer, _)| *layer).collect()
     }
 
@@ -306,7 +306,7 @@ pub enum Added {
 /// Collects additions to a filter into a delta.
 pub struct Addition<'b> {
     growth: u32,
-    layers: SmallVec<[NewLayer<'b>; 4]>,
+    layers: SmallVec<NewLayer<'b>, 4>,
 }
 
 struct NewLayer<'b> {

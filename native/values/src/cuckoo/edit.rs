@@ -24,7 +24,7 @@ pub struct Edit<'c> {
     deletes: u64,
     /// Number of layers before the edit.
     before: usize,
-    layers: SmallVec<[Layer<'c>; 4]>,
+    layers: SmallVec<Layer<'c>, 4>,
     changed: bool,
 }
 
@@ -44,7 +44,7 @@ impl<'c> Edit<'c> {
     pub fn new(parts: Parts<'c>) -> Edit<'c> {
         let Parts { shape, items, deletes, layers } = parts;
         let size = u64::from(shape.bucket_size);
-        let layers: SmallVec<[Layer<'c>; 4]> = layers
+        let layers: SmallVec<Layer<'c>, 4> = layers
             .into_iter()
             .map(|cells| Layer { buckets: cells.len() as u64 / size, draft: Draft::new(cells) })
             .collect();

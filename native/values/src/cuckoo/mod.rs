@@ -268,7 +268,7 @@ pub struct Parts<'c> {
     pub items: u64,
     /// Fingerprints deleted since the filter was last compacted.
     pub deletes: u64,
-    layers: SmallVec<[cells::View<'c>; 4]>,
+    layers: SmallVec<cells::View<'c>, 4>,
 }
 
 impl<'c> View<'c> {

@@ -31,7 +31,7 @@ pub struct Edit<'h, 'a> {
     /// The new expiry of each field that this edit touched; `None` if it was removed.
     touched: PendingEdits<'a, Option<u64>>,
     /// Expired fields of a large hash that this edit removes.
-    swept: SmallVec<[&'h [u8]; 1]>,
+    swept: SmallVec<&'h [u8], 1>,
     /// Stored fields after the change, and those of them with an expiry.
     len: usize,
     expiring: usize,

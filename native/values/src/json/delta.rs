@@ -37,7 +37,7 @@ pub enum Step<'a> {
 }
 
 /// Where in a document a value is: the steps to it from the root.
-pub type Location<'a> = SmallVec<[Step<'a>; 6]>;
+pub type Location<'a> = SmallVec<Step<'a>, 6>;
 
 pub(super) fn put_location(out: &mut Vec<u8>, location: &[Step<'_>]) {
     put_number(out, location.len() as u64);

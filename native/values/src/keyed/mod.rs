@@ -58,7 +58,7 @@ const LARGE_ENCODING: u8 = 1;
 /// A scan's count is only a hint, so a call stops after about this many bytes of elements.
 const MAX_SCAN_BYTES: usize = 2 << 20;
 
-type Key = SmallVec<[u8; 64]>;
+type Key = SmallVec<u8, 64>;
 
 /// Whether this is one of the three types.
 #[inline]
@@ -89,8 +89,8 @@ pub(crate) fn layout(kind: u8) -> Option<translate::Layout> {
 fn key(section: u8, number: &[u8], name: &[u8]) -> Key {
     let mut key = Key::with_capacity(1 + number.len() + name.len());
     key.push(section);
-    key.extend_from_slice(number);
-    key.extend_from_slice(name);
+    key.extend_from_slice_copy(number);
+    key.extend_from_slice_copy(name);
     key
 }
 

@@ -62,7 +62,7 @@ impl<'a> Item<'a> {
         (self.state != State::Removed).then_some(self.value)
     }
 
-    fn encode(self) -> SmallVec<[u8; 256]> {
+    fn encode(self) -> SmallVec<u8, 256> {
         let mut bytes = SmallVec::with_capacity(MAX_NUMBER + self.key.len() + self.value.len());
         let mut head = self.key.len() << 2 | self.state as usize;
         while head >= 0x80 {
@@ -70,8 +70,8 @@ impl<'a> Item<'a> {
             head >>= 7;
         }
         bytes.push(head as u8);
-        bytes.extend_from_slice(self.key);
-        bytes.extend_from_slice(self.value);
+        bytes.extend_from_slice_copy(self.key);
+        bytes.extend_from_slice_copy(self.value);
         bytes
     }
 }

@@ -131,7 +131,7 @@ impl Map {
     /// It is malformed, or does not fit the map.
     pub fn apply(&mut self, delta: &[u8]) -> Result<(), Malformed> {
         let mut reader = Reader::new(delta);
-        let mut batch = SmallVec::<[Item<'_>; BATCH]>::new();
+        let mut batch = SmallVec::<Item<'_>, BATCH>::new();
         while !reader.is_empty() {
             let code = reader.byte()?;
             let state = State::of(code);

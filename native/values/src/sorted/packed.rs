@@ -69,7 +69,7 @@ impl<'a> Packed<'a> {
             return chosen.try_for_each(|(score, member)| visit(score, member));
         }
         // Entries can only be read forwards.
-        let chosen: SmallVec<[Entry<'a>; 64]> = chosen.collect();
+        let chosen: SmallVec<Entry<'a>, 64> = chosen.collect();
         chosen.into_iter().rev().try_for_each(|(score, member)| visit(score, member))
     }
 }

@@ -85,9 +85,9 @@ impl Tree {
     /// Prefetches the memory that lookups of these members read. Each pass depends on the previous
     /// one, and the cache misses within a pass overlap.
     pub fn prefetch<'m>(&self, members: impl Iterator<Item = &'m [u8]>) {
-        let tags: SmallVec<[u32; Upcoming::WINDOW]> = members.map(index::tag).collect();
+        let tags: SmallVec<u32, { Upcoming::WINDOW }> = members.map(index::tag).collect();
         self.index.prefetch(&tags);
-        let mut found: SmallVec<[(u32, &Leaf); Upcoming::WINDOW]> = SmallVec::new();
+        let mut found: SmallVec<(u32, &Leaf), { Upcoming::WINDOW }> = SmallVec::new();
         for &tag in &tags {
             if let Some(id) = self.index.leaves(tag).next() {
                 prefetch(self.leaf(id));
@@ -173,7 +173,7 @@ impl Tree {
             (part.start < part.end).then_some((child.id, part))
         });
         if reverse {
-            let overlaps: SmallVec<[_; 8]> = overlaps.collect();
+            let overlaps: SmallVec<_, 8> = overlaps.collect();
             overlaps.into_iter().rev().try_for_each(|(child, part)| {
                 self.visit_node(child, level - 1, part, reverse, visit)
             })

@@ -46,7 +46,7 @@ pub enum StreamEdit<'a> {
     Count { added: u64, duplicates: u64 },
 }
 
-type Words<'d> = SmallVec<[Word<'d>; 16]>;
+type Words<'d> = SmallVec<Word<'d>, 16>;
 
 /// Reads a step that appends an entry: its ID, and its names followed by its values.
 pub(crate) fn read_append<'d>(reader: &mut Reader<'d>) -> Result<(Id, Words<'d>), Malformed> {

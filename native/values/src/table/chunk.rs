@@ -69,7 +69,7 @@ fn unshared(buffer: &mut Buffer) -> &mut [u8] {
 /// The index of the key that has this rank in an order that depends only on which keys there are.
 pub(crate) fn nth_by_hash<'k>(tags: &[u8], rank: usize, key: impl Fn(usize) -> &'k [u8]) -> usize {
     let (tag, lower) = nth_tag(tags, rank);
-    let mut same: SmallVec<[usize; 8]> = memchr::memchr_iter(tag, tags).collect();
+    let mut same: SmallVec<usize, 8> = memchr::memchr_iter(tag, tags).collect();
     same.sort_unstable_by_key(|&at| (Hash::of(key(at)), key(at)));
     same[rank - lower]
 }
@@ -417,14 +417,14 @@ impl Chunk {
         let fits = |key: &[u8]| key.len() + payload.len() <= MAX_INLINE;
         match self.body(at) {
             (Body::Inline { key, .. }, _) => {
-                let key: SmallVec<[u8; MAX_INLINE]> = SmallVec::from_slice(key);
+                let key: SmallVec<u8, MAX_INLINE> = SmallVec::from(key);
                 self.remove(at);
                 self.push(tag, &key, payload);
             }
             (Body::Outside(block), _) => {
                 let key = self.block(block).split().0;
                 if fits(key) {
-                    let key: SmallVec<[u8; MAX_INLINE]> = SmallVec::from_slice(key);
+                    let key: SmallVec<u8, MAX_INLINE> = SmallVec::from(key);
                     self.remove(at);
                     self.push(tag, &key, payload);
                 } else {
@@ -455,7 +455,7 @@ impl Chunk {
 
     /// Moves the entries for which `goes` is true into a new chunk.
     pub(super) fn divide(&mut self, goes: impl Fn(Hash) -> bool) -> Chunk {
-        let moves: SmallVec<[bool; 256]> =
+        let moves: SmallVec<bool, 256> =
             self.entries().map(|(key, _)| goes(Hash::of(key))).collect();
         let [stay, go] = [false, true].map(|going| {
             let chosen = || (0..self.len()).filter(|&at| moves[at] == going);

@@ -109,7 +109,7 @@ impl Table {
     /// Prefetches the memory that lookups of these keys read. Each pass depends on the previous
     /// one, and the cache misses within a pass overlap.
     pub fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
-        let mut wanted: SmallVec<[(&Chunk, u8); Upcoming::WINDOW]> = SmallVec::new();
+        let mut wanted: SmallVec<(&Chunk, u8), { Upcoming::WINDOW }> = SmallVec::new();
         for hash in keys.map(Hash::of) {
             let chunk = self.chunk(self.index(hash));
             prefetch(chunk);

@@ -80,17 +80,17 @@ impl Scale {
     }
 
     /// The scales that are worth a try for these samples.
-    fn candidates(samples: &[Sample]) -> SmallVec<[Scale; 3]> {
+    fn candidates(samples: &[Sample]) -> SmallVec<Scale, 3> {
         let fewest_digits = |sample: &Sample| {
             let mut all = 0..POWERS_OF_TEN.len() as u8;
             all.find(|digits| Scale::Decimal(*digits).integer(sample.value).is_some())
         };
         // The newest sample is often the reason for a new plan.
         let probed = samples.iter().rev().step_by(samples.len().div_ceil(PROBED_VALUES).max(1));
-        let mut digits: SmallVec<[u8; PROBED_VALUES]> = probed.filter_map(fewest_digits).collect();
+        let mut digits: SmallVec<u8, PROBED_VALUES> = probed.filter_map(fewest_digits).collect();
         digits.sort_unstable();
         let decimal = digits.last().into_iter().chain(digits.get(digits.len() * 3 / 4));
-        let mut scales: SmallVec<[Scale; 3]> = decimal.map(|it| Scale::Decimal(*it)).collect();
+        let mut scales: SmallVec<Scale, 3> = decimal.map(|it| Scale::Decimal(*it)).collect();
         scales.dedup();
         let used_bits = samples.iter().fold(0, |bits, sample| bits | sample.value.to_bits());
         scales.push(Scale::Binary((used_bits.trailing_zeros() as u8).min(MANTISSA_BITS)));

@@ -18,7 +18,7 @@ use crate::stored::{Lookup, overwritten_at};
 const MAX_OPERATIONS: usize = 4096;
 
 /// Consecutive bytes of a string; most often those of one field.
-type Chunk = SmallVec<[u8; 16]>;
+type Chunk = SmallVec<u8, 16>;
 
 /// One operation on one field.
 #[derive(Clone, Copy)]
@@ -165,7 +165,7 @@ fn write(ctx: &mut Context<'_, '_>, key: &[u8], operations: &[Operation], last: 
 /// string is padded with zeros to `new_len` bytes. Reads past that length need no chunk.
 fn touched(value: &[u8], operations: &[Operation], new_len: usize) -> Vec<(usize, Chunk)> {
     let range = |it: &Operation| ((it.offset / 8) as usize, (it.last_bit() / 8) as usize + 1);
-    let mut ranges: SmallVec<[_; 8]> = operations.iter().map(range).collect();
+    let mut ranges: SmallVec<_, 8> = operations.iter().map(range).collect();
     ranges.sort_unstable();
     let mut chunks: Vec<(usize, Chunk)> = Vec::new();
     for (start, end) in ranges.into_iter().filter(|(start, _)| *start < new_len) {

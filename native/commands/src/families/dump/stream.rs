@@ -82,7 +82,7 @@ pub(super) fn write(
             let mut start = 0;
             let mut word = |end: usize| &text[std::mem::replace(&mut start, end)..end];
             let pairs: Vec<(&[u8], &[u8])> =
-                ends.chunks_exact(2).map(|ends| (word(ends[0]), word(ends[1]))).collect();
+                ends.as_chunks::<2>().0.iter().map(|ends| (word(ends[0]), word(ends[1]))).collect();
             nodes.entry(to_rdb_id(entry.id), &pairs);
         }
         !writer.has_failed()
@@ -164,9 +164,9 @@ impl Builder {
         id: rdb::Id,
         fields: &[(Element<'_>, Element<'_>)],
     ) -> Result<(), Error> {
-        let texts: SmallVec<[_; 8]> =
+        let texts: SmallVec<_, 8> =
             fields.iter().flat_map(|(name, value)| [name.text(), value.text()]).collect();
-        let words: SmallVec<[&[u8]; 8]> = texts.iter().map(|text| &text[..]).collect();
+        let words: SmallVec<&[u8], 8> = texts.iter().map(|text| &text[..]).collect();
         self.entries.append(from_rdb_id(id), std::mem::take(&mut self.new_node), &words);
         if self.entries.as_bytes().len() < DELTA_BATCH_BYTES { Ok(()) } else { self.add_entries() }
     }

@@ -172,7 +172,7 @@ impl Target {
         entry: Entry<'_>,
         pages: &mut dyn PageSource,
         now_ms: u64,
-    ) -> Result<SmallVec<[Loss; 2]>, Fault> {
+    ) -> Result<SmallVec<Loss, 2>, Fault> {
         let kind = Kind::of(entry.meta.kind).ok_or(ferric_engine::Malformed)?;
         let mut losses = SmallVec::new();
         if !self.holds(Loss::Value(kind)) {

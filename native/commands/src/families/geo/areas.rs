@@ -13,7 +13,7 @@ const NARROW: f64 = 66.0;
 const NARROWER: f64 = 80.0;
 
 /// The cells of a search.
-pub type Cells = SmallVec<[Cell; 9]>;
+pub type Cells = SmallVec<Cell, 9>;
 
 /// Column and row offsets of the neighbouring cells, in search order. The order shows in unsorted
 /// replies, so it matches Redis.
@@ -46,7 +46,7 @@ pub fn cells(shape: Shape, centre: Position) -> Cells {
             || columns < 0 && edges.longitudes.0 < west;
         middle.step < 2 || !beyond
     };
-    let mut cells = Cells::from_slice(&[middle]);
+    let mut cells = Cells::from([middle]);
     for (columns, rows) in NEIGHBOURS.into_iter().filter(|offset| needed(*offset)) {
         let cell = middle.moved(columns, rows);
         // On a coarse grid, two neighbours can be the same cell. One that equals the middle cell is

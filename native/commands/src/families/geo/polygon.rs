@@ -28,7 +28,8 @@ impl Polygon {
             .filter(|count| *count >= 3)
             .and_then(|count| args.split_at_checked(count.checked_mul(2)?))
             .ok_or(Fault::error("ERR GEOSEARCH BYPOLYGON must have at least 3 vertices"))?;
-        let vertices = coordinates.chunks_exact(2).map(|pair| parse_position(pair[0], pair[1]));
+        let vertices =
+            coordinates.as_chunks::<2>().0.iter().map(|pair| parse_position(pair[0], pair[1]));
         Ok((Polygon { vertices: vertices.collect::<Result<_, _>>()? }, rest))
     }
 

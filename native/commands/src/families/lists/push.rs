@@ -46,9 +46,9 @@ fn push(ctx: &mut Context<'_, '_>, args: Args<'_>, end: End, create: bool) -> Ou
             held.change(held.meta, delta.bytes(), len)?
         }
         None if create => {
-            let mut elements = SmallVec::<[&[u8]; 4]>::new();
+            let mut elements = SmallVec::<&[u8], 4>::new();
             for args in calls {
-                elements.extend_from_slice(&args[2..]);
+                elements.extend_from_slice_copy(&args[2..]);
                 ctx.reply.integer(elements.len() as i64);
             }
             created(&elements, end)

@@ -178,7 +178,7 @@ pub fn smove(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if !moves {
         return Ok(());
     }
-    let changes: SmallVec<[(Key<'_>, ValueChange); 2]> = [(source, removed), (destination, added)]
+    let changes: SmallVec<(Key<'_>, ValueChange), 2> = [(source, removed), (destination, added)]
         .into_iter()
         .filter_map(|(key, change)| Some((key, change?)))
         .collect();

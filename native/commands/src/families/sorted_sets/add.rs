@@ -91,7 +91,7 @@ fn add_from_args(ctx: &mut Context<'_, '_>, args: Args<'_>, options: Options) ->
         return Err(SYNTAX);
     }
     options.check(pairs.len())?;
-    let mut entries = SmallVec::<[Entry<'_>; 4]>::with_capacity(pairs.len());
+    let mut entries = SmallVec::<Entry<'_>, 4>::with_capacity(pairs.len());
     for [score, member] in pairs {
         entries.push((parse_score(score)?, member));
     }

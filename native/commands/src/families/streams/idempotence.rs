@@ -71,7 +71,7 @@ impl<'a> Token<'a> {
 /// the same as in Redis for a retry to be recognised across a migration.
 fn hash_of(fields: Args<'_>) -> u128 {
     let (mut sums, mut xors) = ([0u64; 2], [0u64; 2]);
-    for pair in fields.chunks_exact(2) {
+    for pair in fields.as_chunks::<2>().0 {
         let mut hasher = Xxh3Default::new();
         hasher.update(pair[0]);
         hasher.update(&(pair[0].len() as u64).to_le_bytes());

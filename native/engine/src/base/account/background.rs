@@ -118,7 +118,7 @@ impl HeldRecord {
         is_cancelled: &dyn Fn() -> bool,
     ) -> Result<HeldRecord, NoMemory> {
         let add = |held| (held == 0 || held + bytes <= account.budget() / 4).then(|| held + bytes);
-        if account.held_record_bytes.fetch_update(Relaxed, Relaxed, add).is_err() {
+        if account.held_record_bytes.try_update(Relaxed, Relaxed, add).is_err() {
             thread::sleep(POLL_INTERVAL);
             return Err(NoMemory(bytes));
         }

@@ -26,7 +26,8 @@ impl FormerPrefixes {
     /// in which case nothing counts as taken over.
     pub(super) fn read(tier: &CloudTier) -> Result<Option<(FormerPrefixes, bool)>, Failure> {
         let Some(marked) = tier.marker().read()? else { return Ok(None) };
-        let pairs = marked.values.get(1..).unwrap_or_default().chunks_exact(2).take(MAX_PREFIXES);
+        let pairs =
+            marked.values.get(1..).unwrap_or_default().as_chunks::<2>().0.iter().take(MAX_PREFIXES);
         let mut former =
             FormerPrefixes(pairs.map(|it| (it[0], it[1] != 0 && !marked.is_copy)).collect());
         marked.values.first().filter(|_| marked.is_copy).inspect(|id| former.add(**id));

@@ -76,7 +76,7 @@ impl Identity {
     }
 
     fn decode(bytes: &[u8]) -> Option<Identity> {
-        let words: Vec<u64> = bytes.chunks_exact(8).map(|word| u64_at(word, 0)).collect();
+        let words: Vec<u64> = bytes.as_chunks::<8>().0.iter().map(|word| u64_at(word, 0)).collect();
         let ([magic, crc, log_id, id, epoch, token, objects], holds) =
             words.split_first_chunk::<FIXED_WORDS>().map(|(fixed, rest)| (*fixed, rest))?;
         let is_intact = magic == MAGIC && crc == u64::from(crc32c::crc32c(&bytes[16..]));

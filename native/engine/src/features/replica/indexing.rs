@@ -140,13 +140,13 @@ fn apply_in_order<'f>(
     let large = access.large_space(first.shard, first.view().header.space);
     loop {
         let key_of = |it: &Record<'f>| access.key(large.unwrap_or(0), it.shard, it.view().key);
-        let keys: SmallVec<[Key<'_>; PREFETCH_RECORDS]> =
+        let keys: SmallVec<Key<'_>, PREFETCH_RECORDS> =
             records.clone().take(PREFETCH_RECORDS).map(key_of).collect();
         if keys.is_empty() {
             return Ok(());
         }
         if large.is_some() {
-            let hints: SmallVec<[Hint; PREFETCH_RECORDS]> =
+            let hints: SmallVec<Hint, PREFETCH_RECORDS> =
                 keys.iter().map(|it| (*it).into()).collect();
             access.warm_up(&hints);
         }

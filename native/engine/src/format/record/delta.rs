@@ -218,7 +218,7 @@ impl Base {
             return None;
         }
         let members: Option<Vec<Member>> =
-            listed.chunks_exact(MEMBER_LEN).map(Member::decode).collect();
+            listed.as_chunks::<MEMBER_LEN>().0.iter().map(|it| Member::decode(it)).collect();
         let mut parts_then_carried = members?;
         let carried = parts_then_carried.split_off(parts);
         let (image_len, carried_bytes) = (u64_at(head, 8), u64_at(head, 16));

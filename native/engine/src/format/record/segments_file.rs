@@ -76,7 +76,7 @@ impl SegmentsFile {
             newest: u64_at(bytes, 24),
             older: u64_at(bytes, 32),
             log_next: u64_at(bytes, 40),
-            segments: entries.chunks_exact(ENTRY).map(get_entry).collect(),
+            segments: entries.as_chunks::<ENTRY>().0.iter().map(get_entry).collect(),
         })
     }
 }
@@ -93,7 +93,7 @@ fn put_entry(out: &mut Vec<u8>, listed: &ListedSegment) {
     }
 }
 
-fn get_entry(bytes: &[u8]) -> ListedSegment {
+fn get_entry(bytes: &[u8; ENTRY]) -> ListedSegment {
     let summary = Summary {
         end: u64_at(bytes, 16),
         records: u64_at(bytes, 24),

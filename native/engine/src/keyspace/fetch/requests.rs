@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ferric_runtime::random::HashMap;
 use ferric_runtime::sync::Mutex;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 /// Called once, when all reads of a request have completed or failed.
 pub(crate) type Waiter = Box<dyn FnOnce() + Send>;
@@ -40,7 +40,7 @@ pub(crate) fn after_all(times: usize, waiter: Waiter) -> Vec<Waiter> {
 
 /// In-flight items and their waiters. An item that several callers request is loaded once.
 pub(crate) struct Flights<K> {
-    waiting: HashMap<K, SmallVec<[Arc<Request>; 1]>>,
+    waiting: HashMap<K, SmallVec<Arc<Request>, 1>>,
     /// Waiters of empty requests.
     due: Vec<Waiter>,
 }
@@ -72,7 +72,7 @@ impl<K: Copy + Eq + Hash> Flights<K> {
                 false
             }
             Entry::Vacant(vacant) => {
-                vacant.insert(smallvec![Arc::clone(&request)]);
+                vacant.insert(SmallVec::from([Arc::clone(&request)]));
                 true
             }
         };

@@ -236,7 +236,7 @@ impl Index {
     }
 
     /// The tables with the hashes of the cursor's range: one, unless they are very deep.
-    fn tables_of<'i>(&'i self, directory: &'i Directory, at: Cursor) -> SmallVec<[&'i Table; 1]> {
+    fn tables_of<'i>(&'i self, directory: &'i Directory, at: Cursor) -> SmallVec<&'i Table, 1> {
         let (mut tables, mut hash) = (SmallVec::new(), at.start);
         while hash < at.end() {
             let table = self.table_with(directory, hash);

@@ -299,7 +299,7 @@ impl WorkingSets {
         let max = share.min(self.free_bytes.load(Ordering::Relaxed));
         let add = |total: u64| Some(total + bytes).filter(|total| *total <= max);
         bytes <= MAX_SMALL_BYTES
-            && self.small_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
+            && self.small_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
     }
 
     /// About the memory of all working sets.
@@ -311,7 +311,7 @@ impl WorkingSets {
     pub(crate) fn round(&self, capacity: u64) {
         // After `stop`, the limit stays lifted.
         let unless_lifted = |old| (old != u64::MAX).then(|| limit_for(capacity));
-        let _ = self.limit.fetch_update(Ordering::Relaxed, Ordering::Relaxed, unless_lifted);
+        let _ = self.limit.try_update(Ordering::Relaxed, Ordering::Relaxed, unless_lifted);
         self.change(|turns| turns.next_round().into_iter().for_each(|it| self.pins.remove(it)));
     }
 

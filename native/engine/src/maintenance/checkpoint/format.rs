@@ -135,14 +135,18 @@ impl Footer {
             hash_seed: word(8),
             used_s: if is_first { 0 } else { u32::try_from(word(12)).ok()? },
             spaces: SpaceTable::decode(spaces)?,
-            segments: segments.chunks_exact(8).map(|bytes| u64_at(bytes, 0)).collect(),
+            segments: segments.as_chunks::<8>().0.iter().map(|bytes| u64_at(bytes, 0)).collect(),
         };
-        let section = |bytes: &[u8]| Section {
+        let section = |bytes: &[u8; 24]| Section {
             offset: u64_at(bytes, 0),
             len: u64_at(bytes, 8),
             slots: u64_at(bytes, 16),
         };
-        Some(Footer { version, of, sections: rest.chunks_exact(24).map(section).collect() })
+        Some(Footer {
+            version,
+            of,
+            sections: rest.as_chunks::<24>().0.iter().map(section).collect(),
+        })
     }
 }
 
@@ -305,8 +309,8 @@ impl<'f> SectionReader<'f> {
         if crc32c::crc32c_append(crc32c::crc32c(&head[4..]), bytes) != u32_at(&head, 0) {
             return Err("block checksum mismatch".into());
         }
-        let slot = |bytes: &[u8]| Slot::from_words([u64_at(bytes, 0), u64_at(bytes, 8)]);
-        let slots = bytes.chunks_exact(SLOT).map(slot).collect();
+        let slot = |bytes: &[u8; SLOT]| Slot::from_words([u64_at(bytes, 0), u64_at(bytes, 8)]);
+        let slots = bytes.as_chunks::<SLOT>().0.iter().map(slot).collect();
         let (space, prefix, depth) = (u32_at(&head, 8), u32_at(&head, 12), u32_at(&head, 16));
         let table = TableCopy { prefix, depth, slots, next: 0 };
         Ok(Some(Block { space, shard: u32_at(&head, 20), table }))

@@ -301,7 +301,7 @@ impl Access<'_> {
         let (core, guard) = (self.core, &self.guard);
         // Other keys may have the same hash. Entries on disk matter only if no record in memory has
         // the key.
-        let mut cold: SmallVec<[Slot; 1]> = SmallVec::new();
+        let mut cold: SmallVec<Slot, 1> = SmallVec::new();
         // Kept from the search: a segment may be evicted from memory at any moment, but what was
         // found in it stays readable under the epoch.
         let mut record: Option<RecordRef> = None;

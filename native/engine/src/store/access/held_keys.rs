@@ -34,7 +34,7 @@ const UNDECLARED_KEY_TIMEOUT: Duration = Duration::from_micros(200);
 const MAX_REVERTS: u32 = 3;
 
 /// The shards and hashes of keys.
-type Keys = SmallVec<[(u16, u32); 16]>;
+type Keys = SmallVec<(u16, u32), 16>;
 
 /// The keys that an earlier run of a transaction has held.
 pub struct UsedKeys(Box<Keys>);
@@ -65,7 +65,7 @@ impl HeldKeys<'_> {
         UsedKeys(Box::new(self.keys.clone()))
     }
 
-    pub(super) fn hashes(&self) -> SmallVec<[u32; 16]> {
+    pub(super) fn hashes(&self) -> SmallVec<u32, 16> {
         hashes_of(&self.keys)
     }
 }
@@ -78,11 +78,11 @@ impl Drop for HeldKeys<'_> {
     }
 }
 
-fn hashes_of(keys: &[(u16, u32)]) -> SmallVec<[u32; 16]> {
+fn hashes_of(keys: &[(u16, u32)]) -> SmallVec<u32, 16> {
     keys.iter().map(|(_, hash)| *hash).collect()
 }
 
-fn shards_of(keys: &[(u16, u32)]) -> SmallVec<[u16; 8]> {
+fn shards_of(keys: &[(u16, u32)]) -> SmallVec<u16, 8> {
     ascending(keys.iter().map(|(number, _)| *number))
 }
 

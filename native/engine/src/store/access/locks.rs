@@ -35,7 +35,7 @@ const PREFETCH_THRESHOLD: usize = 2;
 const MAX_PREFETCHED_KEYS: usize = 256;
 
 /// Exclusively locked shards with their numbers, ascending.
-pub(super) type LockedShards<'e> = SmallVec<[(u16, RwLockWriteGuard<'e, Shard>); 1]>;
+pub(super) type LockedShards<'e> = SmallVec<(u16, RwLockWriteGuard<'e, Shard>), 1>;
 
 /// Locked shards. A command reads as often as it likes, and ends with at most one write.
 pub struct Locked<'a, 'e> {
@@ -49,7 +49,7 @@ pub struct Locked<'a, 'e> {
 pub(super) struct LockedKeys {
     /// Takes precedence. It is apart so that the commands with one key only store a word.
     one: Option<u32>,
-    several: SmallVec<[u32; 4]>,
+    several: SmallVec<u32, 4>,
 }
 
 impl LockedKeys {
@@ -158,7 +158,7 @@ impl<'e> Access<'e> {
         &mut self,
         keys: impl IntoIterator<Item = &'k Key<'k>>,
     ) -> Result<Locked<'_, 'e>, Contended> {
-        let hints: SmallVec<[Hint; PREFETCH_THRESHOLD]> =
+        let hints: SmallVec<Hint, PREFETCH_THRESHOLD> =
             keys.into_iter().map(|key| (*key).into()).collect();
         self.acquire_hinted(&hints)
     }
@@ -293,7 +293,7 @@ impl<'e> Access<'e> {
         }
         match self.core.keyspace.shards()[usize::from(number)].try_write() {
             Some(shard) if !shard.is_reserved() => {
-                return Ok(SmallVec::from_buf([(number, shard)]));
+                return Ok(SmallVec::from([(number, shard)]));
             }
             _ => {}
         }
@@ -446,7 +446,7 @@ impl<'e> Access<'e> {
     }
 
     /// The numbers of all shards.
-    pub(super) fn every_shard(&self) -> SmallVec<[u16; 8]> {
+    pub(super) fn every_shard(&self) -> SmallVec<u16, 8> {
         // There are at most 2^16 - 1.
         (0..self.core.keyspace.shards().len() as u16).collect()
     }
@@ -561,12 +561,12 @@ fn shard_among<'s>(shards: &'s mut LockedShards<'_>, number: u16) -> &'s mut Sha
 }
 
 /// The keys' shards in locking order.
-pub(super) fn shards_of<'k>(keys: impl IntoIterator<Item = &'k Key<'k>>) -> SmallVec<[u16; 8]> {
+pub(super) fn shards_of<'k>(keys: impl IntoIterator<Item = &'k Key<'k>>) -> SmallVec<u16, 8> {
     ascending(keys.into_iter().map(|key| key.shard))
 }
 
-pub(super) fn ascending(numbers: impl Iterator<Item = u16>) -> SmallVec<[u16; 8]> {
-    let mut numbers: SmallVec<[u16; 8]> = numbers.collect();
+pub(super) fn ascending(numbers: impl Iterator<Item = u16>) -> SmallVec<u16, 8> {
+    let mut numbers: SmallVec<u16, 8> = numbers.collect();
     numbers.sort_unstable();
     numbers.dedup();
     numbers

@@ -106,7 +106,7 @@ impl Key<'_> {
         let place = |key: &Key<'_>| {
             u64::from(key.hash) << 32 | u64::from(key.shard) << 16 | u64::from(key.space)
         };
-        let mut places: smallvec::SmallVec<[u64; 16]> = keys.clone().map(place).collect();
+        let mut places: smallvec::SmallVec<u64, 16> = keys.clone().map(place).collect();
         places.sort_unstable();
         if places.windows(2).all(|pair| pair[0] != pair[1]) {
             return false;

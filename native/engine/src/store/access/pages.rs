@@ -296,7 +296,7 @@ impl<'e> Locked<'_, 'e> {
         self.revert_tentative();
         self.access.report_expired();
         let has_whole_shards = self.shards.iter().all(|(_, it)| it.has_reserved(Scope::NO_KEYS));
-        let numbers: SmallVec<[u16; 8]> = self.shards.drain(..).map(|(number, _)| number).collect();
+        let numbers: SmallVec<u16, 8> = self.shards.drain(..).map(|(number, _)| number).collect();
         let core = self.access.core;
         act(self.access);
         self.access.keeps = Keeping::Nothing;

@@ -13,7 +13,7 @@ use crate::keyspace::chains::Chain;
 use crate::keyspace::object::{Codec, Malformed, Object};
 
 /// Keys and values that fit inline need no heap allocation.
-type Text = SmallVec<[u8; 64]>;
+type Text = SmallVec<u8, 64>;
 
 /// Up to this many keys are searched linearly; more are found by their hashes.
 const MAX_LINEAR_KEYS: usize = 16;
@@ -94,11 +94,11 @@ pub(super) enum Value {
 
 impl Value {
     pub(super) fn image(bytes: &[u8]) -> Value {
-        Value::Image(Text::from_slice(bytes))
+        Value::Image(Text::from(bytes))
     }
 
     pub(super) fn delta(bytes: &[u8]) -> Value {
-        Value::Delta(Text::from_slice(bytes))
+        Value::Delta(Text::from(bytes))
     }
 }
 
@@ -255,16 +255,16 @@ impl Change {
         let applied = match &mut self.value {
             Value::Image(_) if delta.is_empty() => Ok(()),
             Value::Borrowed(deltas, tentative) => {
-                deltas.extend_from_slice(delta);
+                deltas.extend_from_slice_copy(delta);
                 tentative.apply(delta)
             }
             Value::Object(object) => object.apply(delta),
             Value::Delta(deltas) => {
-                deltas.extend_from_slice(delta);
+                deltas.extend_from_slice_copy(delta);
                 Ok(())
             }
             Value::Patched(deltas, object) => {
-                deltas.extend_from_slice(delta);
+                deltas.extend_from_slice_copy(delta);
                 object.apply(delta)
             }
             Value::Gone | Value::Image(_) => return Err(WriteError::NoObject),
@@ -348,7 +348,7 @@ impl Pending {
             return;
         }
         let Key { space, shard, hash, bytes } = *key;
-        let (key, first_write) = (Text::from_slice(bytes), self.made);
+        let (key, first_write) = (Text::from(bytes), self.made);
         if self.changes.len() == 4 {
             // A transaction with this many keys likely writes more, and changes are costly to move.
             self.changes.reserve(MAX_LINEAR_KEYS - 4);
@@ -431,8 +431,8 @@ impl Pending {
         {
             return write(&[op], &[change.update], &[]);
         }
-        let mut ops: SmallVec<[Op<'_>; 8]> = SmallVec::with_capacity(self.changes.len());
-        let mut updates: SmallVec<[ChangeKind; 8]> = SmallVec::with_capacity(self.changes.len());
+        let mut ops: SmallVec<Op<'_>, 8> = SmallVec::with_capacity(self.changes.len());
+        let mut updates: SmallVec<ChangeKind, 8> = SmallVec::with_capacity(self.changes.len());
         let mut origins = Vec::new();
         for change in &self.changes {
             if let Some(op) = change.op() {

@@ -316,7 +316,7 @@ impl Locked<'_, '_> {
         writer: (u16, Tier),
         writes: &[Write<'_>],
         shares: &mut [Share<'_>],
-        addresses: &mut SmallVec<[u64; 8]>,
+        addresses: &mut SmallVec<u64, 8>,
     ) -> Result<(), WriteError> {
         let mut sources = Vec::with_capacity(shares.len());
         for share in shares.iter() {

@@ -26,9 +26,9 @@ impl Locked<'_, '_> {
             space.chains.prefetch(slot);
             Some((&space.chains, slot))
         };
-        let slots: SmallVec<[_; 32]> = keys.iter().filter_map(chain_of).collect();
+        let slots: SmallVec<_, 32> = keys.iter().filter_map(chain_of).collect();
         let chains = slots.iter().filter_map(|(chains, slot)| Some(chains.of_slot(*slot)?.1));
-        let chains: SmallVec<[&Chain; 32]> = chains.collect();
+        let chains: SmallVec<&Chain, 32> = chains.collect();
         for chain in &chains {
             prefetch_all(std::slice::from_ref(*chain));
             chain.prefetch_parts();
@@ -68,7 +68,7 @@ impl Access<'_> {
         });
         // First all slots, then all records: the misses of each pass overlap.
         spaces.clone().for_each(|(hint, space)| space.index.prefetch(hint.hash, guard));
-        let mut chains: SmallVec<[(&Hint, Slot); 16]> = SmallVec::new();
+        let mut chains: SmallVec<(&Hint, Slot), 16> = SmallVec::new();
         for (hint, space) in spaces {
             let Some(slot) = space.index.find(hint.hash, guard, |_| true) else { continue };
             match core.at(slot.address(), guard) {

@@ -318,7 +318,7 @@ impl Access<'_> {
 /// machine word.
 fn number(identity: [u64; 3]) -> u64 {
     let mut bytes = [0; 24];
-    for (part, number) in bytes.chunks_exact_mut(8).zip(identity) {
+    for (part, number) in bytes.as_chunks_mut::<8>().0.iter_mut().zip(identity) {
         part.copy_from_slice(&number.to_le_bytes());
     }
     xxhash_rust::xxh3::xxh3_64(&bytes) >> 8

@@ -54,7 +54,7 @@ impl Access<'_> {
             Some(all) if all.len() == commands.len() => object.prefetch(all),
             first => {
                 let own = first.into_iter().chain(own).flatten().copied();
-                object.prefetch(&own.collect::<smallvec::SmallVec<[_; Upcoming::WINDOW]>>());
+                object.prefetch(&own.collect::<smallvec::SmallVec<_, { Upcoming::WINDOW }>>());
             }
         }
     }

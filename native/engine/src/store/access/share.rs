@@ -57,13 +57,13 @@ impl Locked<'_, '_> {
         self.begin_write(|| Some(target.space))?;
         let value = base.encode();
         let ended = self.newest_record(source, &found).to_le_bytes();
-        let mut writes: SmallVec<[Write<'_>; 2]> = SmallVec::new();
+        let mut writes: SmallVec<Write<'_>, 2> = SmallVec::new();
         writes.push(self.record(target, Kind::Shared, meta, &[], &value, None));
         if becomes == Source::Deleted {
             writes.push(self.record(source, Kind::Delete, Meta::default(), &[], &ended, None));
         }
         let len = writes[0].total_len();
-        let mut addresses: SmallVec<[u64; 2]> = SmallVec::new();
+        let mut addresses: SmallVec<u64, 2> = SmallVec::new();
         self.access.append((source.shard, self.access.tier), &writes, |at| addresses.push(at))?;
         self.shards.iter().for_each(|(_, shard)| shard.view.begin_batch(addresses[0]));
         let object = self.object_for(source, &found, becomes);

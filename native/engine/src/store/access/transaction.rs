@@ -258,7 +258,7 @@ impl<'e> Transaction<'e> {
     }
 
     /// The shards of the keys that it has written or claimed, ascending.
-    pub(super) fn changed_shards(&self, core: &Core) -> SmallVec<[u16; 8]> {
+    pub(super) fn changed_shards(&self, core: &Core) -> SmallVec<u16, 8> {
         let claimed = self.claimed.iter().map(|(_, name)| core.shard_of(name));
         let others = claimed.chain(self.origin_shards().iter().copied());
         ascending(self.pending.all().map(|change| change.key().shard).chain(others))
@@ -525,7 +525,7 @@ impl<'e> Access<'e> {
         if reserved.is_empty() {
             reserved.extend(shards.iter_mut().map(|(_, shard)| shard.reserve(None)));
         }
-        let numbers: SmallVec<[u16; 8]> = shards.drain(..).map(|(number, _)| number).collect();
+        let numbers: SmallVec<u16, 8> = shards.drain(..).map(|(number, _)| number).collect();
         self.wait_unlocked(set);
         let core: &'e Core = self.core;
         shards.extend(

@@ -232,11 +232,10 @@ impl Locked<'_, '_> {
         let arranging = plan.map(|plan| self.begin_arranging(plan));
         let arranging = arranging.as_ref();
         let old = self.old(ops, updates, arranging)?;
-        let mut writes: SmallVec<[Write<'_>; 8]> =
+        let mut writes: SmallVec<Write<'_>, 8> =
             SmallVec::with_capacity(ops.len() + usize::from(arranging.is_some()));
-        let mut effective: SmallVec<[(&Op<'_>, &PriorState); 8]> =
-            SmallVec::with_capacity(ops.len());
-        let mut absent: SmallVec<[Key<'_>; 2]> = SmallVec::new();
+        let mut effective: SmallVec<(&Op<'_>, &PriorState), 8> = SmallVec::with_capacity(ops.len());
+        let mut absent: SmallVec<Key<'_>, 2> = SmallVec::new();
         let flush = plan.and_then(|plan| self.begin_flush(plan));
         writes.extend(arranging.map(|it| table_record(&it.record, flush)));
         for (number, (op, old)) in ops.iter().zip(&old).enumerate() {
@@ -267,7 +266,7 @@ impl Locked<'_, '_> {
         }
         let marker = is_unchanged.then(|| writes.len() - 1);
         marker.into_iter().for_each(|at| writes.insert(at, UNCHANGED));
-        let mut addresses: SmallVec<[u64; 8]> = SmallVec::with_capacity(writes.len());
+        let mut addresses: SmallVec<u64, 8> = SmallVec::with_capacity(writes.len());
         let core = self.access.core;
         let shard = self.shards[0].0;
         let only_deletes = writes.iter().all(|it| matches!(it.kind, Kind::Delete | Kind::Spaces));
@@ -354,7 +353,7 @@ impl Locked<'_, '_> {
         ops: &[Op<'_>],
         updates: &[Change],
         arranging: Option<&Arranging<'_>>,
-    ) -> Result<SmallVec<[PriorState; 8]>, WriteError> {
+    ) -> Result<SmallVec<PriorState, 8>, WriteError> {
         let (mut old, mut is_cold) = (SmallVec::with_capacity(ops.len()), false);
         // A batch with `updates` has each key once.
         let repeats_key = updates.is_empty()

@@ -49,7 +49,7 @@ impl<'e> Access<'e> {
     pub(crate) fn lock_for_pages(&mut self, shard: u16) -> Locked<'_, 'e> {
         self.release_kept();
         let locked = self.core.keyspace.shards()[usize::from(shard)].write();
-        Locked { access: self, shards: SmallVec::from_buf([(shard, locked)]) }
+        Locked { access: self, shards: SmallVec::from([(shard, locked)]) }
     }
 }
 
@@ -291,14 +291,14 @@ impl<'e> Locked<'_, 'e> {
             checks.rehearse(&**object, pages, delta)?;
         }
         let ids = pages.iter().map(|&(number, _)| PageId { family, number });
-        let names: SmallVec<[_; 1]> = ids.clone().map(keys::of_page).collect();
+        let names: SmallVec<_, 1> = ids.clone().map(keys::of_page).collect();
         let holder = match family == 0 || state.registry.lock().has_holder(family, root.bytes) {
             true => None,
             false => Some(core.holder_key(family, root.bytes).ok_or(WriteError::NoObject)?),
         };
         let records = names.iter().zip(pages).map(|(name, (_, page))| (&name[..], &page[..]));
         let records = records.chain(holder.iter().map(|holder| (&holder[..], &[][..])));
-        let mut ops: SmallVec<[Op<'_>; 3]> = SmallVec::new();
+        let mut ops: SmallVec<Op<'_>, 3> = SmallVec::new();
         for (name, value) in records {
             let key = self.key(core.page_space(), root.shard, name);
             if !value.is_empty() && self.index(&key).find(key.hash, |_| true).is_some() {

@@ -34,7 +34,7 @@ pub(crate) struct PageChecks<'a> {
 impl PageChecks<'_> {
     /// Checks pages that are about to be indexed in `shard`.
     pub(crate) fn new_pages(&self, shard: u16, pages: &[(u64, Vec<u8>)]) -> Result<(), WriteError> {
-        let mut numbers: SmallVec<[u64; 16]> = pages.iter().map(|(number, _)| *number).collect();
+        let mut numbers: SmallVec<u64, 16> = pages.iter().map(|(number, _)| *number).collect();
         numbers.sort_unstable();
         self.require(numbers.is_sorted_by(|a, b| a < b), "no page overwrites another")?;
         let is_in_shard = |&number: &u64| {

@@ -41,7 +41,7 @@ impl RetainedList {
     }
 
     fn decode(value: &[u8]) -> RetainedList {
-        let mut words = value.chunks_exact(8).map(|word| u64_at(word, 0));
+        let mut words = value.as_chunks::<8>().0.iter().map(|word| u64_at(word, 0));
         RetainedList { next: words.next().unwrap_or(0), numbers: words.collect() }
     }
 }

@@ -10,7 +10,7 @@ use crate::state::transactions::{Multi, QueuedArgs};
 
 /// The cluster-wide parameters of a CONFIG SET, as a command.
 pub(crate) fn cluster_wide_part<'a>(args: &[&'a [u8]]) -> QueuedArgs<'a> {
-    let shared = args[2..].chunks_exact(2).filter(|pair| is_cluster_wide(pair[0]));
+    let shared = args[2..].as_chunks::<2>().0.iter().filter(|pair| is_cluster_wide(pair[0]));
     args[..2].iter().chain(shared.flatten()).copied().collect()
 }
 
@@ -24,7 +24,7 @@ pub(crate) fn leaders_part<'a>(
     if entry.command.runs != Runs::ByParameter || !args.len().is_multiple_of(2) {
         return args;
     }
-    let pairs: Vec<_> = args[2..].chunks_exact(2).map(|it| (it[0], it[1])).collect();
+    let pairs: Vec<_> = args[2..].as_chunks::<2>().0.iter().map(|it| (it[0], it[1])).collect();
     let is_valid = config.listener_changes(&pairs).is_ok_and(|asked| asked.is_empty());
     if is_valid { cluster_wide_part(&args) } else { args }
 }

@@ -121,7 +121,7 @@ impl<'b> Lookahead<'b> {
     fn prefetch_elements(&self, access: &Access<'_>) {
         if access.has_large_object() {
             let commands = (self.next..self.window.len()).map(|number| self.window.args(number));
-            let commands: SmallVec<[_; WINDOW]> = commands.filter_map(upcoming).collect();
+            let commands: SmallVec<_, WINDOW> = commands.filter_map(upcoming).collect();
             access.prefetch_elements(&commands);
         }
     }

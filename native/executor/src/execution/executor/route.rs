@@ -144,7 +144,8 @@ impl Batch<'_> {
             }
             Runs::Login => password_in(entry, args).is_none(),
             Runs::ByParameter => {
-                let pairs: Vec<_> = args[2..].chunks_exact(2).map(|it| (it[0], it[1])).collect();
+                let pairs: Vec<_> =
+                    args[2..].as_chunks::<2>().0.iter().map(|it| (it[0], it[1])).collect();
                 !args.len().is_multiple_of(2)
                     || !is_for_leader(entry, args)
                     || self.server.config().listener_changes(&pairs).is_err()

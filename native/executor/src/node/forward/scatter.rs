@@ -45,7 +45,7 @@ struct Outcome {
     /// The number of pieces without a reply.
     missing: usize,
     /// The reply of a command that was not divided.
-    reply: SmallVec<[u8; 24]>,
+    reply: SmallVec<u8, 24>,
     parts: Vec<PartReply>,
     /// The groups that have answered a command for all of them.
     groups: Vec<GroupId>,

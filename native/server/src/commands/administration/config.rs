@@ -109,7 +109,8 @@ fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if !argv.len().is_multiple_of(2) {
         return Err(Fault::error("ERR syntax error"));
     }
-    let pairs: Vec<(&[u8], &[u8])> = argv.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
+    let pairs: Vec<(&[u8], &[u8])> =
+        argv.as_chunks::<2>().0.iter().map(|pair| (pair[0], pair[1])).collect();
     if pairs.iter().any(|(name, _)| is_option(name, "tracking-table-max-keys")) {
         ctx.bound(ctx.caller.server.tracking().statistics().keys, MAX_KEYS)?;
     }

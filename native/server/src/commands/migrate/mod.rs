@@ -253,7 +253,7 @@ static CONNECTIONS: AtomicUsize = AtomicUsize::new(0);
 impl Connection {
     fn begin(open: &'static AtomicUsize) -> Result<Connection, Fault> {
         let more = |count| (count < MAX_CONNECTIONS).then_some(count + 1);
-        open.fetch_update(Ordering::AcqRel, Ordering::Acquire, more)
+        open.try_update(Ordering::AcqRel, Ordering::Acquire, more)
             .map_err(|_| TOO_MANY_CONNECTIONS)?;
         Ok(Connection(open))
     }

@@ -91,7 +91,8 @@ impl Value {
             Contents::Hash(bytes, ends) => {
                 let mut start = 0;
                 let mut next = |end| &bytes[std::mem::replace(&mut start, end)..end];
-                let pairs = ends.chunks_exact(2).map(|ends| (next(ends[0]), next(ends[1])));
+                let pairs =
+                    ends.as_chunks::<2>().0.iter().map(|ends| (next(ends[0]), next(ends[1])));
                 read(Source::Hash(&pairs.collect::<Vec<_>>()))
             }
         }
@@ -283,7 +284,7 @@ impl Reader<'_> {
             let taken = with_elements::<Hash, _>(Some(entry), &mut pages, |hash| {
                 let Some(live) = hash.map(|hash| hash.view.live(now_ms)) else { return Ok(None) };
                 // A lookup in pages is too slow to repeat.
-                let found: SmallVec<[_; 4]> = named_fields(live, names).collect();
+                let found: SmallVec<_, 4> = named_fields(live, names).collect();
                 let len: usize = found.iter().map(|(_, field)| field.value.len()).sum();
                 let copy = || (Taken::Copied(copy_fields(&entry, live, Some(found))), len);
                 Ok((len <= MAX_LOCKED_COPY_BYTES).then(copy))

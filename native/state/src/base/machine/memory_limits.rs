@@ -95,7 +95,7 @@ impl Usage {
     pub(super) fn of_others(&self) -> u64 {
         let now_ms = steady_ms();
         let renew = |due_ms| (due_ms <= now_ms).then_some(now_ms + REFRESH_INTERVAL_MS);
-        if self.refresh_ms.fetch_update(Relaxed, Relaxed, renew).is_ok() {
+        if self.refresh_ms.try_update(Relaxed, Relaxed, renew).is_ok() {
             let before = Os::memory();
             let counted = self.counted(&Os::read_system_file, before.page_tables, now_ms);
             // What another thread takes or frees meanwhile must not count as another process's.

@@ -39,11 +39,11 @@ fn value(client: &mut Client, kind: &str, key: &str) -> Result<Vec<String>, Clie
         "set" => ask(client, &format!("SMEMBERS {key}"))?,
         _ => {
             let mut fields = Vec::new();
-            for pair in ask(client, &format!("HGETALL {key}"))?.chunks_exact(2) {
+            for pair in ask(client, &format!("HGETALL {key}"))?.as_chunks::<2>().0 {
                 let mut expiry = ask(client, &format!("HPEXPIRETIME {key} FIELDS 1 {}", pair[0]))?;
                 // Redis 7.0 has no such command.
                 expiry.retain(|time| time != "-1");
-                fields.push([pair, &expiry].concat().join(" "));
+                fields.push([&pair[..], &expiry].concat().join(" "));
             }
             fields
         }

@@ -68,7 +68,7 @@ impl Filter {
     }
 
     fn evaluate<'a>(&'a self, attributes: &'a [u8]) -> Option<Value<'a>> {
-        let mut stack = SmallVec::<[Value<'a>; 8]>::new();
+        let mut stack = SmallVec::<Value<'a>, 8>::new();
         for step in &self.program {
             let value = match step {
                 Step::Literal(literal) => literal.value(),

@@ -95,7 +95,7 @@ fn top_k(out: &mut ModuleWriter<'_>, top: &top_k::Parts<'_>) {
     table(out, top.table());
     // An array of C structures: fingerprint, length, a pointer that is ignored, and count.
     let mut heap = vec![0; top.shape.kept as usize * TOP_K_ITEM];
-    for (place, (item, count)) in heap.chunks_exact_mut(TOP_K_ITEM).zip(top.heap()) {
+    for (place, (item, count)) in heap.as_chunks_mut::<TOP_K_ITEM>().0.iter_mut().zip(top.heap()) {
         if count > 0 || !item.is_empty() {
             place[..4].copy_from_slice(&top_k::fingerprint(item).to_le_bytes());
             place[4..8].copy_from_slice(&(item.len() as u32).to_le_bytes());

@@ -123,8 +123,7 @@ impl<'e> Locked<'_, 'e> {
             return self.buffer_one(op, before);
         }
         let bytes = self.transaction().bytes;
-        let before: Result<SmallVec<[Before; 4]>, _> =
-            ops.iter().map(|op| self.before(op)).collect();
+        let before: Result<SmallVec<Before, 4>, _> = ops.iter().map(|op| self.before(op)).collect();
         let before = before.inspect_err(|_| self.transaction().bytes = bytes)?;
         for (op, Before { stored, .. }) in ops.iter().zip(before) {
             // An earlier operation may have written the same key.

@@ -83,7 +83,7 @@ fn note<'w>(
         let Keyspace { db, shards } = keyspace;
         let hint = |key: &&[u8]| access.key(db, slot::shard_of(key, shards), key).into();
         let keys = window.iter().filter_map(|(_, args)| args.get(1));
-        let hints: SmallVec<[Hint; WINDOW]> = keys.map(hint).collect();
+        let hints: SmallVec<Hint, WINDOW> = keys.map(hint).collect();
         access.warm_up(&hints);
         for (entry, args) in window.drain(..) {
             if cold::selects(args[0]) {

@@ -126,7 +126,7 @@ mod tests {
         };
         for _ in 0..200 {
             copy(Users::from([(b"ann".to_vec(), b"on".to_vec())]));
-            std::thread::scope(|scope| {
+            ferric_runtime::thread::scope(|scope| {
                 let copying = scope.spawn(|| copy(Users::new()));
                 while server.acl().find(b"ann").is_some() && !copying.is_finished() {
                     std::hint::spin_loop();
