@@ -523,6 +523,10 @@ defmodule FerricStore.Native do
   @spec charge_collected(session(), non_neg_integer()) :: boolean()
   defnif charge_collected(session, bytes)
 
+  @doc "Counts a command that the caller has refused for lack of memory."
+  @spec count_memory_refusal(session()) :: :ok
+  defnif count_memory_refusal(session)
+
   @doc "Charges the memory of request bodies to a session, until the next call."
   @spec charge_bodies(session(), non_neg_integer()) :: :ok
   defnif charge_bodies(session, bytes)

@@ -81,6 +81,7 @@ defmodule FerricStore.REST.Runner do
         error -> {[error], 0}
       end
 
+    if stopped == {:error, @out_of_memory}, do: Results.count_refusal(results)
     results = Enum.reduce(replies, results, &Results.add(&2, &1))
     stopped = stopped || stop(command, hd(replies), results)
     state = {results, Session.later(position, wait), stopped}

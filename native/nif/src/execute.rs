@@ -213,6 +213,13 @@ fn charge_collected(client: ResourceArc<Client>, bytes: usize) -> bool {
     ferric_server::charge_collected(&client.store.server(), state.session.client(), bytes)
 }
 
+/// Counts a command that the caller has refused for lack of memory.
+#[rustler::nif]
+fn count_memory_refusal(client: ResourceArc<Client>) -> Atom {
+    client.store.server().engine().account().count_refusal();
+    atoms::ok()
+}
+
 /// See [`ferric_server::charge_bodies`].
 #[rustler::nif]
 fn charge_bodies(client: ResourceArc<Client>, bytes: usize) -> Atom {

@@ -16,7 +16,7 @@ defmodule FerricStore.REST.MemoryTest do
     address = {{127, 0, 0, 1}, 1}
     request = %{headers: %{}, qs: "", peer: address, sock: address}
     {:ok, place} = Client.place(store, request, fn _request -> :ok end)
-    %{port: FerricStore.REST.port(name), budget: budget, place: place}
+    %{port: FerricStore.REST.port(name), budget: budget, place: place, store: store}
   end
 
   defp charged(place, part) do
@@ -50,6 +50,20 @@ defmodule FerricStore.REST.MemoryTest do
       assert {200, body, _} = request(port, :post, "/pipeline", pipeline)
       assert String.contains?(body, "OOM not run") == stops?
     end
+  end
+
+  test "only commands that are not run count as refused", %{place: place} = context do
+    refusals = fn -> FerricStore.Store.stats(context.store).memory_refusals end
+    value = :binary.copy("x", 100_000)
+    :ok = Session.reply(place, ["SET", "k", value])
+    Results.all(place, List.duplicate(value, 300), false)
+    assert refusals.() == 0
+
+    Native.charge_collected(elem(place, 3), 30 * @mib)
+    pipeline = JSON.encode(List.duplicate(["GET", "k"], 50))
+    assert {200, body, _} = request(context.port, :post, "/pipeline", pipeline)
+    not_run = length(:binary.matches(body, "OOM not run"))
+    assert not_run > 0 and refusals.() == not_run
   end
 
   test "results of any size keep their order, and count as their JSON", %{place: place} do

@@ -107,14 +107,10 @@ pub fn charge_collected(server: &Server, client: &Client, bytes: usize) -> bool 
     charge_client(server, client);
     let work = account.work_bytes().saturating_sub(account.bytes(Purpose::Reserved));
     let all = work + account.bytes(Purpose::Clients);
-    let fits = bytes <= SMALL_WORK_BYTES
+    bytes <= SMALL_WORK_BYTES
         || work <= account.limit()
             && all <= account.ceiling()
-            && !account.is_crowded(request_bytes(client));
-    if !fits {
-        account.count_refusal();
-    }
-    fits
+            && !account.is_crowded(request_bytes(client))
 }
 
 impl Server {
