@@ -23,7 +23,7 @@ pub use gauge::FreeMemory;
 use gauge::Gauge;
 pub(crate) use pressure::Pressure;
 pub use pressure::RESERVE_BYTES;
-pub use work::{Refusable, Shortage, Work, grant, may_store, note_value, with_refusals};
+pub use work::{Refusable, Shortage, Waits, Work, grant, may_store, note_value, with_refusals};
 
 /// A command may take this much without asking. The number of threads bounds their sum.
 pub const SMALL_WORK_BYTES: u64 = 4 << 20;

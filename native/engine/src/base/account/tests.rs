@@ -54,6 +54,25 @@ fn a_reservation_does_not_cover_what_a_query_has_taken_since() {
 }
 
 #[test]
+fn a_command_that_always_loses_its_reservation_is_refused_after_a_few_runs() {
+    let account = Account::new(BUDGET, None);
+    let mut work = Work::begin(&account, 0);
+    let mut runs = 0;
+    loop {
+        runs += 1;
+        let other = charge(&account, Purpose::Copies, 40);
+        account.set(Purpose::Search, 40 * MIB);
+        if ask(Purpose::Replies, 70) != Some(Shortage::Temporary) {
+            break;
+        }
+        account.set(Purpose::Search, 0);
+        drop(other);
+        work.wait();
+    }
+    assert_eq!((work.shortage(), runs), (Some(Shortage::Crowded), 17));
+}
+
+#[test]
 fn only_what_other_commands_have_allocated_stops_a_query() {
     let account = Account::new(BUDGET, None);
     let _work = Work::begin(&account, 0);

@@ -28,6 +28,8 @@ const GROWTH_FACTOR: u64 = 3;
 const COMMIT_THIRDS: u64 = 2;
 /// After this many waits for the caches, a command goes ahead whether they have shrunk or not.
 const MAX_EVICTIONS: u32 = 8;
+/// After this many reservations that others have outgrown, a command is refused. Each costs a run.
+const MAX_RESERVATIONS: u32 = 16;
 /// How often a command starts again because it and others have exhausted the process's memory.
 const MAX_EXHAUSTIONS: u32 = 3;
 /// How long a command waits for others in all, and how much of that for clients to read.
@@ -76,9 +78,18 @@ struct State {
     wanted: u64,
     /// [`Account::lasting`] when the attempt began.
     lasting: u64,
+    waits: Waits,
+}
+
+/// How a command has waited for memory so far. It must outlast the command's other waits, such as
+/// for a lock. Otherwise two transactions could make each other begin anew for ever.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Waits {
     waited: Duration,
     evictions: u32,
     exhaustions: u32,
+    /// The bytes that it has last reserved.
+    reserved: u64,
 }
 
 /// Makes [`grant`] charge an account, until this is dropped.
@@ -98,12 +109,24 @@ impl Work {
             shortage: None,
             wanted: 0,
             lasting: account.lasting(),
-            waited: Duration::ZERO,
-            evictions: 0,
-            exhaustions: 0,
+            waits: Waits::default(),
         }));
         debug_assert!(outer.is_none(), "a thread runs one long command at a time");
         Work(PhantomData)
+    }
+
+    /// What [`Work::resume`] needs if the command stops, unless it has never waited.
+    pub fn waits(&self) -> Option<Waits> {
+        with_state(|state| state.waits).filter(|waits| *waits != Waits::default())
+    }
+
+    /// Continues a command that has stopped, with as much of its reservation as others have left.
+    /// Then the caller must let the caches shrink.
+    pub fn resume(&mut self, waits: Waits) {
+        with_state(|state| {
+            state.waits = waits;
+            state.set(Purpose::Reserved, waits.reserved.min(state.share()));
+        });
     }
 
     /// Why the running attempt was denied memory, if it was.
@@ -248,10 +271,11 @@ impl State {
             return Some(Shortage::TooLarge);
         }
         if self.wanted > self.share() {
-            let may_wait = self.waited < MAX_WAIT;
+            let may_wait = self.waits.waited < MAX_WAIT && self.waits.evictions < MAX_RESERVATIONS;
             return Some(if may_wait { Shortage::Temporary } else { Shortage::Crowded });
         }
-        let may_evict = self.evictions < MAX_EVICTIONS && self.charged() < self.account.limit();
+        let may_evict =
+            self.waits.evictions < MAX_EVICTIONS && self.charged() < self.account.limit();
         (may_evict && !self.account.has_room_for(more)).then_some(Shortage::Temporary)
     }
 
@@ -262,7 +286,7 @@ impl State {
         let wanted = self.used() + more;
         // A command that is alone starts again once, because its locks and its epoch keep evicted
         // memory from being freed. After that it may go nearer to the limit.
-        let may_gain = self.exhaustions == 0
+        let may_gain = self.waits.exhaustions == 0
             || self.account.has_others(self.used() + self.queued + self.fetched);
         // No measurement shows what only the commit will allocate: its lists, chains and records.
         let promised = self.held[Purpose::Writes as usize] / 3 * COMMIT_THIRDS;
@@ -270,8 +294,8 @@ impl State {
             return None;
         }
         self.wanted = self.wanted.max(wanted);
-        self.exhaustions += 1;
-        let may_wait = self.exhaustions <= MAX_EXHAUSTIONS;
+        self.waits.exhaustions += 1;
+        let may_wait = self.waits.exhaustions <= MAX_EXHAUSTIONS;
         Some(if may_wait { Shortage::Temporary } else { Shortage::Crowded })
     }
 
@@ -286,7 +310,7 @@ impl State {
         let own = self.queued + self.fetched;
         let others = account.transient().saturating_sub(self.charged() + own);
         // A client that never reads must not stop the others, while the machine has the memory.
-        let ignored = match self.waited < MAX_WAIT_FOR_CLIENTS {
+        let ignored = match self.waits.waited < MAX_WAIT_FOR_CLIENTS {
             true => 0,
             false => account.bytes(Purpose::Clients).saturating_sub(self.queued),
         };
@@ -300,14 +324,15 @@ impl State {
         let share = self.share();
         if self.wanted <= share {
             let ample = (self.wanted * GROWTH_FACTOR).min(share).min(self.account.limit());
-            self.set(Purpose::Reserved, ample.max(self.wanted));
-            self.evictions += 1;
-        } else if self.waited < MAX_WAIT && self.wanted <= self.own_limit() {
-            self.waited += POLL_INTERVAL;
+            self.waits.reserved = ample.max(self.wanted);
+            self.set(Purpose::Reserved, self.waits.reserved);
+            self.waits.evictions += 1;
+        } else if self.waits.waited < MAX_WAIT && self.wanted <= self.own_limit() {
+            self.waits.waited += POLL_INTERVAL;
             return false;
         }
         // Each attempt counts as a wait, which bounds their number.
-        self.waited += POLL_INTERVAL * self.evictions.max(1);
+        self.waits.waited += POLL_INTERVAL * self.waits.evictions.max(1);
         self.lasting = self.account.lasting();
         self.shortage = None;
         true

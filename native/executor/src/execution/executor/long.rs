@@ -33,6 +33,11 @@ impl Batch<'_> {
         account::note_value(multi.map_or(0, Multi::longest_command));
         args.iter().for_each(|arg| account::note_value(arg.len()));
         account::grant(Purpose::Fetched, self.session.fetched.charged_bytes());
+        if let Some(waits) = self.session.running.memory_waits.take() {
+            work.resume(*waits);
+            self.access.unpinned(|| engine.make_room());
+            self.access.publish_clock();
+        }
         loop {
             let (outcome, control) = self.attempt(entry, args, mark);
             let is_rerun = outcome == Err(Fault::Rerun(Rerun::Long));
@@ -44,6 +49,9 @@ impl Batch<'_> {
                 self.access.publish_clock();
                 self.session.running.restarted = Some(time::now());
                 continue;
+            }
+            if matches!(outcome, Err(Fault::Rerun(_))) {
+                self.session.running.memory_waits = work.waits().map(Box::new);
             }
             // The charge passes to the client without a gap, unless the application takes the reply.
             let len = self.reply.len().saturating_sub(mark);

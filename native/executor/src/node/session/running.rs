@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ferric_engine::account::Waits;
 use ferric_engine::{Engine, SlowWrite};
 use ferric_runtime::time;
 
@@ -51,6 +52,8 @@ pub struct Running {
     stopped: Option<Instant>,
     /// When it last started again after a wait for memory.
     pub restarted: Option<Instant>,
+    /// Set if it has stopped for another reason since such a wait.
+    pub(crate) memory_waits: Option<Box<Waits>>,
     /// When the command began slow work, if it has since it last waited for the log.
     attempt_began: Option<Instant>,
     /// Held from a slow attempt that the log has delayed until the command is done.

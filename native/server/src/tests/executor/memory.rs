@@ -86,6 +86,22 @@ fn a_script_that_waits_for_the_caches_takes_effect_once() {
     assert!(store.server.engine().account().waits() > 0);
 }
 
+/// A rival that has the shards stops a transaction in the same way as a sleep does.
+#[test]
+fn a_transaction_that_stops_keeps_the_memory_that_it_has_waited_for() {
+    let waits_with = |sleeps| {
+        let mut store = store();
+        store.write("MULTI");
+        (0..12).for_each(|n| _ = store.ask(&format!("COPY value {n}")));
+        (0..sleeps).for_each(|_| store.write("DEBUG SLEEP 0.001"));
+        assert_eq!(store.say("EXEC"), format!("1{}{}", " 1".repeat(11), " OK".repeat(sleeps)));
+        store.server.engine().account().waits()
+    };
+    let undisturbed = waits_with(0);
+    assert!(undisturbed > 0);
+    assert_eq!(waits_with(5), undisturbed);
+}
+
 #[test]
 fn the_garbage_of_a_long_script_is_freed_when_its_charge_ends() {
     let store = store();
