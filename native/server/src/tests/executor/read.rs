@@ -72,6 +72,7 @@ struct Pair {
 
 /// The follower has no link to the leader, so a command that it forwards is held.
 const FORWARDED: &str = "(forwarded)";
+const DELAYED: &str = "(delayed)";
 const WAITING: &str = "(waiting)";
 
 /// The replies to inline commands, and why there are no more.
@@ -82,6 +83,7 @@ fn feed(fixture: &mut Fixture, input: &str) -> String {
     match progress.next {
         Next::Waiting if fixture.session.forward.held.is_some() => replies.push(FORWARDED.into()),
         Next::Waiting => replies.push(WAITING.into()),
+        Next::Busy => replies.push(DELAYED.into()),
         Next::Cold => {
             fixture.fetch(progress.missing);
             replies.push(feed(fixture, ""));
@@ -120,15 +122,20 @@ impl Pair {
 
     /// The follower gets the write, but does not learn that it is committed.
     fn write(&mut self, command: &str) {
-        feed(&mut self.leader, &format!("{command}\n"));
-        let engine = self.leader.server.engine();
+        let mut is_delayed = feed(&mut self.leader, &format!("{command}\n")) == DELAYED;
         let deadline = Deadline::start();
-        while !engine.is_durable(engine.written()) {
+        loop {
+            is_delayed = is_delayed && feed(&mut self.leader, "") == DELAYED;
+            let engine = self.leader.server.engine();
+            if !is_delayed && engine.is_durable(engine.written()) {
+                break;
+            }
             engine.sync();
             engine.commit(self.node.written.load(SeqCst));
             deadline.check("the write is committed");
             deadline.pause();
         }
+        let engine = self.leader.server.engine();
         for frame in std::mem::take(&mut *self.node.sealed.lock()) {
             let bytes = engine.read_frame(&frame).expect("in memory");
             self.follower.server.engine().receive(&bytes).expect("the next frame");
@@ -218,7 +225,9 @@ fn a_follower_streams_a_reply_only_if_the_value_has_no_pages() {
     pair.leader.server.config().thresholds().page_size.set(50_000);
     pair.fill_list("paged");
     assert_eq!(pair.read_alone("LRANGE paged 0 9\n").split(' ').count(), 10);
-    assert!(pair.read_alone("LRANGE paged 0 -1\n") == FORWARDED);
+    assert_eq!(pair.read_alone("LLEN paged\n"), ":30");
+    let reply = pair.read_alone("LRANGE paged 0 -1\n");
+    assert!(reply == FORWARDED, "{reply:.100}");
     assert!(!pair.follower.session.client().is_streaming());
 }
 
