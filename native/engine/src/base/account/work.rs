@@ -82,7 +82,7 @@ struct State {
 }
 
 /// How a command has waited for memory so far. It must outlast the command's other waits, such as
-/// for a lock. Otherwise two transactions could make each other begin anew for ever.
+/// for a lock. Otherwise two transactions could make each other start again for ever.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Waits {
     waited: Duration,
