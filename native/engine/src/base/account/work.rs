@@ -11,11 +11,10 @@ use std::cell::RefCell;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ferric_io::platform::trim_memory;
-use ferric_runtime::thread;
-use ferric_runtime::watchdog;
+use ferric_runtime::{thread, time, watchdog};
 
 use super::{Account, Purpose, SMALL_WORK_BYTES};
 
@@ -35,6 +34,9 @@ const MAX_EXHAUSTIONS: u32 = 3;
 /// How long a command waits for others in all, and how much of that for clients to read.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 const MAX_WAIT_FOR_CLIENTS: Duration = Duration::from_secs(1);
+/// A command loses its reservation if it still waits for locks this long after its first timeout.
+/// It cannot use the memory, and others would be refused for it.
+const MAX_IDLE_RESERVATION: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 thread_local!(static RUNNING: RefCell<Option<State>> = const { RefCell::new(None) });
@@ -90,6 +92,8 @@ pub struct Waits {
     exhaustions: u32,
     /// The bytes that it has last reserved.
     reserved: u64,
+    /// Its first lock timeout since then.
+    blocked_at: Option<Instant>,
 }
 
 /// Makes [`grant`] charge an account, until this is dropped.
@@ -126,6 +130,18 @@ impl Work {
         with_state(|state| {
             state.waits = waits;
             state.set(Purpose::Reserved, waits.reserved.min(state.share()));
+        });
+    }
+
+    /// Notes that the attempt has ended because others have its keys.
+    pub fn note_lock_timeout(&mut self) {
+        with_state(|State { waits, .. }| {
+            if waits.reserved > 0
+                && time::since(*waits.blocked_at.get_or_insert_with(time::now))
+                    >= MAX_IDLE_RESERVATION
+            {
+                waits.reserved = 0;
+            }
         });
     }
 
@@ -326,6 +342,7 @@ impl State {
             let ample = (self.wanted * GROWTH_FACTOR).min(share).min(self.account.limit());
             self.waits.reserved = ample.max(self.wanted);
             self.set(Purpose::Reserved, self.waits.reserved);
+            self.waits.blocked_at = None;
             self.waits.evictions += 1;
         } else if self.waits.waited < MAX_WAIT && self.wanted <= self.own_limit() {
             self.waits.waited += POLL_INTERVAL;

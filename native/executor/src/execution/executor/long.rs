@@ -50,6 +50,9 @@ impl Batch<'_> {
                 self.session.running.restarted = Some(time::now());
                 continue;
             }
+            if outcome == Err(Fault::Rerun(Rerun::Contended)) {
+                work.note_lock_timeout();
+            }
             if matches!(outcome, Err(Fault::Rerun(_))) {
                 self.session.running.memory_waits = work.waits().map(Box::new);
             }

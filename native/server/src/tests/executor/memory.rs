@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ferric_engine::Access;
 use ferric_engine::account::{Charge, Purpose};
 use ferric_engine::io::sim::SimIo;
 use ferric_runtime::{sim, thread};
@@ -9,7 +10,7 @@ use ferric_runtime::{sim, thread};
 use crate::base::clock::steady_ms;
 use crate::base::progress::Next;
 use crate::node::session::Session;
-use crate::testing::store::{Store, open_with, proceed, text};
+use crate::testing::store::{Store, command, open_with, proceed, text};
 use crate::testing::{encode, local_peer};
 
 const MIB: usize = 1 << 20;
@@ -100,6 +101,39 @@ fn a_transaction_that_stops_keeps_the_memory_that_it_has_waited_for() {
     let undisturbed = waits_with(0);
     assert!(undisturbed > 0);
     assert_eq!(waits_with(5), undisturbed);
+}
+
+#[test]
+fn a_transaction_that_keeps_waiting_for_a_lock_gives_its_reservation_up() {
+    sim::run(1, || {
+        let mut store = store();
+        store.write("MULTI");
+        (0..12).for_each(|n| _ = store.ask(&format!("COPY value {n}")));
+        store.write("DEBUG SLEEP 10");
+        let spare = store.server.connect(local_peer(2)).expect("accepted");
+        let mut session = std::mem::replace(&mut store.session, spare);
+        let server = &store.server;
+        let rival = |access: &mut Access<'_>| {
+            access.begin(None)?;
+            let reserved_each_second = [(); 20].map(|()| {
+                thread::sleep(Duration::from_secs(1));
+                server.engine().account().bytes(Purpose::Reserved)
+            });
+            access.roll_back();
+            Ok(reserved_each_second)
+        };
+        let reserved = thread::scope(|scope| {
+            let rival = scope.spawn(|| {
+                thread::sleep(Duration::from_secs(9));
+                server.with_access(rival).expect("it gets the shards")
+            });
+            let reply = proceed(&store, &mut session, &command("EXEC")).expect("a reply");
+            assert_eq!(text(&reply), format!("1{} OK", " 1".repeat(11)));
+            rival.join().expect("no panic")
+        });
+        let seconds = reserved.iter().filter(|bytes| **bytes > 0).count();
+        assert!((1..=4).contains(&seconds), "{reserved:?}");
+    });
 }
 
 #[test]
