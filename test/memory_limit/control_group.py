@@ -18,8 +18,9 @@ CHOOSE = """
 
 
 class ControlGroup:
-    def __init__(self, path: Path) -> None:
-        self.path = path
+    def __init__(self, limit: Path) -> None:
+        self.limit = limit
+        self.path = limit.parent
 
     def command(self, *words: object) -> list[object]:
         """The command that runs these words in the group."""
@@ -33,6 +34,11 @@ class ControlGroup:
         """Bytes that the kernel cannot take back."""
         stat = self.counters("memory.stat")
         return sum(stat.get(name, 0) for name in ("rss", "anon", "shmem"))
+
+    def kernel_bytes(self) -> int:
+        """What the kernel has allocated for the group's processes."""
+        of_v1 = self.path / "memory.kmem.usage_in_bytes"
+        return int(of_v1.read_text()) if of_v1.exists() else self.counters("memory.stat")["kernel"]
 
     def kill(self) -> None:
         def is_empty() -> bool:
@@ -48,7 +54,7 @@ class ControlGroup:
 def memory_limit(mebibytes: int) -> Iterator[ControlGroup]:
     """Fails if the kernel has killed a process of the group."""
     limit = Path(prepare(CHOOSE))
-    group = ControlGroup(limit.parent)
+    group = ControlGroup(limit)
     with contextlib.ExitStack() as cleanup:
         with contextlib.suppress(OSError):
             group.path.mkdir()

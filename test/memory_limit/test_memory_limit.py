@@ -16,12 +16,15 @@ ends with status 77, having tested nothing, without them.
                                                        replicas, and libraries and scripts
   scripts/check memory-limit --time-series             a history of ten budgets instead, whose first
                                                        range after a crash must take under 2 s
+  scripts/check memory-limit --slow-readers 40         this many clients instead, which ask for
+                                                       almost 4 MiB each while 24 MiB are free
   scripts/check memory-limit --limit 512 --threads 64  with the threads of a host of 64 cores, and
                                                        clients forced across them
 """
 
 import random
 import re
+import select
 import sys
 from contextlib import suppress
 from pathlib import Path
@@ -31,7 +34,7 @@ import history
 import large_collections
 import pytest
 from control_group import memory_limit
-from support import Client, Process, free_port, incompressible, seed, wait_until
+from support import TIMEOUT_S, Client, Process, encode, free_port, incompressible, seed, wait_until
 from support.machine import harness_program, positive
 
 DEFAULT_DATA_MIB = 2560
@@ -51,7 +54,7 @@ signal.pause()"""
 
 
 def pytest_addoption(parser):
-    for name in ("--data", "--neighbor", "--threads", "--collections", "--mix"):
+    for name in ("--data", "--neighbor", "--threads", "--collections", "--mix", "--slow-readers"):
         parser.addoption(name, type=positive)
     parser.addoption("--time-series", action="store_true")
     parser.addoption("--limit", type=positive, default=256)
@@ -152,6 +155,29 @@ def test_a_long_history_is_served_before_and_after_a_crash(node, group, start, o
     start()
     history.read_first_range(node.client(), batches)
     history.read_all(node.client(), batches)
+
+
+@pytest.mark.only_with("slow_readers")
+def test_many_small_replies_do_not_exceed_the_reserve(node, group, start, options):
+    start()
+    observer, values = node.client(), [incompressible(n, 100_000) for n in range(36)]
+    observer.pipeline([("SET", *it) for it in enumerate(values)])
+    readers = [Client(node.port, is_binary=True) for _ in range(options.slow_readers)]
+    group.limit.write_text(str(group.unreclaimable() + group.kernel_bytes() + (24 << 20)))
+    wait_until("the budget has followed", lambda: budget_bytes(observer) <= 32 << 20)
+    for reader in readers:
+        reader.socket.sendall(encode(["MGET", *range(len(values))]))
+    for reader in readers:
+        select.select([reader.socket], [], [], TIMEOUT_S)
+    replies = [reader.read() for reader in readers]
+    assert all(it == values or str(it).startswith("OOM other requests") for it in replies)
+    assert values in replies
+    assert readers[-1]("MGET", *range(len(values))) == values
+
+
+def budget_bytes(client):
+    stats = client("MEMORY", "STATS")
+    return stats[stats.index("budget.total") + 1]
 
 
 @pytest.mark.only_with("mix")

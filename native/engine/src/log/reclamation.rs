@@ -94,7 +94,7 @@ impl Log {
     /// Whether delays are no longer enough, because the next commit would reach the reserve.
     pub(crate) fn is_memory_held_up(&self) -> bool {
         let is_critical =
-            |it: &Arc<Account>| it.pressure(MAX_UNRECLAIMED_BYTES) == Pressure::Critical;
+            |it: &Arc<Account>| it.pressure(MAX_UNRECLAIMED_BYTES) >= Pressure::Critical;
         self.lacks_memory() && self.reclamation.account.get().is_some_and(is_critical)
     }
 

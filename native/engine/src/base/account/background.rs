@@ -1,7 +1,8 @@
 //! Memory for background work, which can wait because it holds no lock that a command needs.
 //!
 //! Large buffers are granted one at a time, in order. The first in the queue is charged while it
-//! waits, so the caches shrink and large commands stand back until its memory is free.
+//! waits, so the caches shrink and large commands stand back until its memory is free. Small ones
+//! wait only while the process is about to run out of memory.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use std::time::Duration;
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::{thread, time};
 
-use super::{Account, Charge, Purpose, RESERVE_BYTES, SMALL_WORK_BYTES};
+use super::{Account, Charge, Purpose, RESERVE_BYTES, SMALL_WORK_BYTES, STEP_BYTES};
 
 /// A buffer takes the budget divided by this, within the two limits.
 const BUFFER_DIVISOR: u64 = 32;
@@ -93,6 +94,28 @@ impl Account {
         }
     }
 
+    /// Waits until work that holds `own` bytes may take a small buffer of `more`. The caller must
+    /// hold no lock and no epoch.
+    ///
+    /// # Errors
+    /// The memory has not become free in time, or the wait was cancelled.
+    pub(crate) fn await_small_buffer(
+        &self,
+        more: u64,
+        own: u64,
+        is_cancelled: &dyn Fn() -> bool,
+    ) -> Result<(), NoMemory> {
+        let mut waited = Duration::ZERO;
+        while more >= STEP_BYTES && self.stops_small_work(more, own) {
+            if waited >= MAX_WAIT || is_cancelled() {
+                return Err(NoMemory(more));
+            }
+            thread::sleep(POLL_INTERVAL);
+            waited += POLL_INTERVAL;
+        }
+        Ok(())
+    }
+
     /// Whether the process can take `more` bytes, and still has `reserve` left.
     fn has_free(&self, more: u64, reserve: u64) -> bool {
         self.gauge.get().is_none_or(|gauge| gauge.free_before(more) >= more.saturating_add(reserve))
@@ -154,6 +177,7 @@ impl Charge {
         let before = self.bytes();
         let more = bytes.saturating_sub(before);
         if more <= SMALL_WORK_BYTES {
+            account.await_small_buffer(more, before, is_cancelled)?;
             self.set(account, before + more);
             return Ok(());
         }

@@ -25,8 +25,11 @@ pub(crate) use pressure::Pressure;
 pub use pressure::RESERVE_BYTES;
 pub use work::{Refusable, Shortage, Waits, Work, grant, may_store, note_value, with_refusals};
 
-/// A command may take this much without asking. The number of threads bounds their sum.
+/// A command or a buffer may take this much whatever the limits are, unless the process is about
+/// to run out of memory.
 pub const SMALL_WORK_BYTES: u64 = 4 << 20;
+/// Less than this never waits. The reserve has room for that much in every thread.
+const STEP_BYTES: u64 = 256 << 10;
 /// What the runtime leaves of the 128 MiB that a server needs beyond its budget.
 const SLACK_BYTES: u64 = 24 << 20;
 /// However large the indexes are, commands get this much, and the budget divided by the divisor.
@@ -209,7 +212,8 @@ impl Account {
     pub(crate) fn settle(&self) -> u64 {
         self.settled.store(self.total(), Relaxed);
         // The budget's overhead covers small amounts, which would only make the caches oscillate.
-        let others = self.transient() + self.bytes(Purpose::Idle) + self.bytes(Purpose::Exports);
+        let kept = [Purpose::Idle, Purpose::Exports, Purpose::Compaction];
+        let others = self.transient() + kept.into_iter().map(|it| self.bytes(it)).sum::<u64>();
         others.saturating_sub(SMALL_WORK_BYTES) + self.bytes(Purpose::Search)
     }
 
@@ -270,6 +274,12 @@ impl Account {
     fn stops_request(&self, more: u64, has_others: bool) -> bool {
         let competes = has_others && self.in_use().saturating_add(more) > self.limit() / 2;
         self.pressure(more).stops_request(competes)
+    }
+
+    /// Whether small work that holds `own` bytes has to wait before it takes `more`. Work that is
+    /// alone would wait for nothing.
+    fn stops_small_work(&self, more: u64, own: u64) -> bool {
+        self.has_others(own) && self.pressure(more) == Pressure::Exhausted
     }
 
     fn left_of(&self, memory: u64) -> u64 {

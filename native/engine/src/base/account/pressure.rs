@@ -13,13 +13,17 @@ pub(crate) enum Pressure {
     High,
     /// Less than the reserve is free. No large request may grow.
     Critical,
+    /// Less than half of the reserve is free. Small requests and buffers wait for the others too,
+    /// because all threads together could take several times the reserve.
+    Exhausted,
 }
 
 impl Pressure {
     pub(super) fn of(free_bytes: u64) -> Pressure {
-        match free_bytes / RESERVE_BYTES {
-            0 => Pressure::Critical,
-            1 => Pressure::High,
+        match free_bytes / (RESERVE_BYTES / 2) {
+            0 => Pressure::Exhausted,
+            1 => Pressure::Critical,
+            2 | 3 => Pressure::High,
             _ => Pressure::Normal,
         }
     }

@@ -1,4 +1,6 @@
-use ferric_runtime::sim;
+use std::time::Duration;
+
+use ferric_runtime::{sim, thread};
 
 use super::*;
 
@@ -219,12 +221,12 @@ fn background_work_waits_in_turn_while_the_caches_give_way_to_the_first() {
         let granted = Arc::new(AtomicU64::new(0));
         let waiters = [40, 5].map(|mebibytes| {
             let (account, granted) = (Arc::clone(&account), Arc::clone(&granted));
-            let waiter = ferric_runtime::thread::spawn(move || {
+            let waiter = thread::spawn(move || {
                 let mut charge = Charge::new(Purpose::Transfers);
                 charge.reserve(&account, mebibytes * MIB, &|| false).expect("granted");
                 granted.fetch_add(1, Relaxed)
             });
-            ferric_runtime::thread::sleep(std::time::Duration::from_secs(2));
+            thread::sleep(Duration::from_secs(2));
             waiter
         });
         assert_eq!((granted.load(Relaxed), account.settle()), (0, 40 * MIB - SMALL_WORK_BYTES));
@@ -254,7 +256,7 @@ fn growing_work_is_stopped_for_good_before_it_takes_the_reserve() {
         let check = account.growth_check(10 * MIB);
         let outcomes = [31, 29, 100].map(|mebibytes| {
             free.store(mebibytes * MIB, Relaxed);
-            ferric_runtime::thread::sleep(std::time::Duration::from_secs(1));
+            thread::sleep(Duration::from_secs(1));
             check().is_ok()
         });
         assert_eq!(outcomes, [true, false, false]);
@@ -271,4 +273,78 @@ fn records_for_stalled_peers_get_a_quarter_of_the_budget_but_one_may_take_more()
         drop(held);
         assert!(hold(BUDGET).is_some());
     });
+}
+
+#[test]
+fn the_caches_give_way_to_the_threads_of_a_compaction() {
+    let account = Account::new(BUDGET, None);
+    let _threads = charge(&account, Purpose::Compaction, 12);
+    assert_eq!(account.settle(), 12 * MIB - SMALL_WORK_BYTES);
+}
+
+/// Twelve threads each try to take 3 MiB of the 21 that a large request has left, and keep them for
+/// half a second. Returns the least memory that was free.
+fn least_free_beside_small_work(run: fn(&Arc<Account>, &dyn Fn())) -> u64 {
+    let (account, free) = measured(21);
+    let _large = charge(&account, Purpose::Scripts, 60);
+    let least = Arc::new(AtomicU64::new(u64::MAX));
+    let threads = [(); 12].map(|()| {
+        let (account, free, least) = (Arc::clone(&account), Arc::clone(&free), Arc::clone(&least));
+        thread::spawn(move || {
+            run(&account, &|| {
+                least.fetch_min(free.fetch_sub(3 * MIB, Relaxed).saturating_sub(3 * MIB), Relaxed);
+                thread::sleep(Duration::from_millis(500));
+                free.fetch_add(3 * MIB, Relaxed);
+            });
+        })
+    });
+    threads.into_iter().for_each(|thread| thread.join().expect("no panic"));
+    least.load(Relaxed)
+}
+
+#[test]
+fn small_commands_take_turns_before_they_use_up_the_reserve() {
+    sim::run(1, || {
+        let least = least_free_beside_small_work(|account, allocate| {
+            let mut work = Work::begin(account, 0);
+            while let Some(shortage) = ask(Purpose::Replies, 3) {
+                assert_eq!(shortage, Shortage::Temporary);
+                work.wait();
+            }
+            allocate();
+        });
+        assert_eq!(least, 12 * MIB);
+    });
+}
+
+#[test]
+fn small_buffers_take_turns_before_they_use_up_the_reserve() {
+    sim::run(1, || {
+        let least = least_free_beside_small_work(|account, allocate| {
+            let mut charge = Charge::new(Purpose::Transfers);
+            charge.reserve(account, 3 * MIB, &|| false).expect("granted");
+            allocate();
+        });
+        assert_eq!(least, 12 * MIB);
+    });
+}
+
+#[test]
+fn small_work_is_refused_only_if_others_keep_the_last_memory() {
+    for (others, expected) in [(0, None), (60, Some(Shortage::Crowded))] {
+        sim::run(1, move || {
+            let (account, _free) = measured(8);
+            let _unread = charge(&account, Purpose::Clients, others);
+            let reserve =
+                |bytes| Charge::new(Purpose::Transfers).reserve(&account, bytes, &|| false);
+            assert_eq!(reserve(STEP_BYTES - 1), Ok(()));
+            assert_eq!(reserve(MIB).is_ok(), expected.is_none());
+            let mut work = Work::begin(&account, 0);
+            while ask(Purpose::Replies, 1) == Some(Shortage::Temporary) {
+                work.wait();
+            }
+            assert_eq!(work.shortage(), expected);
+            assert!(account.waits() <= 1);
+        });
+    }
 }

@@ -16,10 +16,8 @@ use std::time::{Duration, Instant};
 use ferric_io::platform::trim_memory;
 use ferric_runtime::{thread, time, watchdog};
 
-use super::{Account, Purpose, SMALL_WORK_BYTES};
+use super::{Account, Purpose, SMALL_WORK_BYTES, STEP_BYTES};
 
-/// Charges are multiples of this, so that most calls leave the shared account alone.
-const STEP_BYTES: u64 = 256 << 10;
 /// A command that starts again gets this many times what it had reached, so that the repeated work
 /// is a fraction of the whole.
 const GROWTH_FACTOR: u64 = 3;
@@ -241,6 +239,7 @@ impl State {
             self.shortage = self.shortage.or(is_refused.then_some(Shortage::TooLarge));
             return !is_refused;
         }
+        // Most calls then leave the shared account alone.
         let bytes = bytes.next_multiple_of(STEP_BYTES);
         let more = bytes.saturating_sub(self.parts[purpose as usize]);
         // Others may have taken what the command has freed, so growth counts below the peak too.
@@ -300,19 +299,35 @@ impl State {
     /// reservation.
     fn check_process(&mut self, more: u64, growth: u64) -> Option<Shortage> {
         let wanted = self.used() + more;
+        if wanted <= SMALL_WORK_BYTES {
+            return self.check_small(wanted, growth);
+        }
         // A command that is alone starts again once, because its locks and its epoch keep evicted
         // memory from being freed. After that it may go nearer to the limit.
-        let may_gain = self.waits.exhaustions == 0
-            || self.account.has_others(self.used() + self.queued + self.fetched);
+        let may_gain = self.waits.exhaustions == 0 || self.account.has_others(self.own_bytes());
         // No measurement shows what only the commit will allocate: its lists, chains and records.
         let promised = self.held[Purpose::Writes as usize] / 3 * COMMIT_THIRDS;
-        if wanted <= SMALL_WORK_BYTES || !self.account.stops_request(growth + promised, may_gain) {
+        if !self.account.stops_request(growth + promised, may_gain) {
             return None;
         }
         self.wanted = self.wanted.max(wanted);
         self.waits.exhaustions += 1;
         let may_wait = self.waits.exhaustions <= MAX_EXHAUSTIONS;
         Some(if may_wait { Shortage::Temporary } else { Shortage::Crowded })
+    }
+
+    /// [`State::check_process`] for a command that has reached only `wanted` bytes.
+    fn check_small(&mut self, wanted: u64, growth: u64) -> Option<Shortage> {
+        if !self.account.stops_small_work(growth, self.own_bytes()) {
+            return None;
+        }
+        self.wanted = wanted;
+        Some(if self.waits.waited < MAX_WAIT { Shortage::Temporary } else { Shortage::Crowded })
+    }
+
+    /// All that it holds, also through other charges.
+    fn own_bytes(&self) -> u64 {
+        self.used() + self.queued + self.fetched
     }
 
     /// What its parts may take if nothing else is charged.
@@ -338,7 +353,15 @@ impl State {
     /// False if the command has to wait longer.
     fn reserve(&mut self) -> bool {
         let share = self.share();
-        if self.wanted <= share {
+        if self.wanted <= SMALL_WORK_BYTES {
+            // Only the process has stopped it. Waiting for twice as much bounds its reruns.
+            let is_stopped = self.account.stops_small_work(2 * self.wanted, self.own_bytes());
+            if is_stopped && self.waits.waited < MAX_WAIT {
+                self.waits.waited += POLL_INTERVAL;
+                return false;
+            }
+            self.set(Purpose::Reserved, self.waits.reserved.min(share));
+        } else if self.wanted <= share {
             let ample = (self.wanted * GROWTH_FACTOR).min(share).min(self.account.limit());
             self.waits.reserved = ample.max(self.wanted);
             self.set(Purpose::Reserved, self.waits.reserved);

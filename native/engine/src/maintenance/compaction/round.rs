@@ -1,6 +1,7 @@
 //! One round of compaction: copies input segments to merged segments.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ferric_io::File;
 use ferric_runtime::sync::Mutex;
@@ -29,6 +30,8 @@ use crate::store::core::Core;
 
 /// The address in a tombstone that compaction writes. It is zero, because addresses are not stable.
 const NO_ADDRESS: [u8; 8] = [0; 8];
+/// About the size of the buffers for reading an input and writing an output.
+const BUFFER_BYTES: u64 = 3 << 20;
 
 /// A table of key spaces.
 struct Spaces {
@@ -116,6 +119,9 @@ impl<'m> Round<'m> {
 
     /// Copies the needed records of a segment.
     fn merge(&mut self, input: &SegmentInfo) -> Result<(), Failure> {
+        // It continues after a timeout, because the memory may be held by writes that wait for it.
+        let is_halted = || self.throttle.rest(Duration::ZERO).is_err();
+        _ = self.core.residency.account().await_small_buffer(BUFFER_BYTES, 0, &is_halted);
         let Some(mut place) = self.core.log.segments.on_disk(input.start) else { return Ok(()) };
         place.file = self.core.log.paced_segment((input.number, place.file), self.is_urgent);
         match Hinted::open(&place, self.files.log_id, input, &self.filter) {

@@ -7,7 +7,9 @@ use ferric_runtime::time;
 use super::batch::Batch;
 use crate::base::control::Control;
 use crate::execution::memory::{self, HTTP_REPLY_COPIES, grant_reply};
-use crate::node::buffers::{charge_client, forget_sent_reply, note_reply, request_bytes};
+use crate::node::buffers::{
+    CHARGE_STEP_BYTES, charge_client, forget_sent_reply, note_reply, request_bytes,
+};
 use crate::node::context::{Args, Fault, Outcome, Rerun};
 use crate::state::clients::Transport;
 use crate::state::transactions::Multi;
@@ -60,7 +62,9 @@ impl Batch<'_> {
             let len = self.reply.len().saturating_sub(mark);
             let is_sent_here = self.session.peer().transport != Transport::Embedded
                 && !self.session.forward.is_remote;
-            if is_sent_here && len as u64 > account::SMALL_WORK_BYTES {
+            let counts = len as u64 > account::SMALL_WORK_BYTES
+                || len > CHARGE_STEP_BYTES && engine.account().is_crowded(0);
+            if is_sent_here && counts {
                 let copies = if self.session.origin.is_http() { HTTP_REPLY_COPIES } else { 1 };
                 note_reply(self.session.client(), copies * len);
             }
