@@ -158,21 +158,28 @@ def test_a_long_history_is_served_before_and_after_a_crash(node, group, start, o
 
 
 @pytest.mark.only_with("slow_readers")
-def test_many_small_replies_do_not_exceed_the_reserve(node, group, start, options):
+@pytest.mark.parametrize("keys", [36, 1], ids=["on-workers", "on-event-loops"])
+def test_many_small_replies_do_not_exceed_the_reserve(node, group, start, options, keys):
     start()
-    observer, values = node.client(), [incompressible(n, 100_000) for n in range(36)]
+    observer, values = node.client(), [incompressible(n, 3_600_000 // keys) for n in range(keys)]
     observer.pipeline([("SET", *it) for it in enumerate(values)])
+    command, expected = (["MGET", *range(keys)], values) if keys > 1 else (["GET", 0], values[0])
     readers = [Client(node.port, is_binary=True) for _ in range(options.slow_readers)]
     group.limit.write_text(str(group.unreclaimable() + group.kernel_bytes() + (24 << 20)))
     wait_until("the budget has followed", lambda: budget_bytes(observer) <= 32 << 20)
     for reader in readers:
-        reader.socket.sendall(encode(["MGET", *range(len(values))]))
+        reader.socket.sendall(encode(command))
     for reader in readers:
         select.select([reader.socket], [], [], TIMEOUT_S)
-    replies = [reader.read() for reader in readers]
-    assert all(it == values or str(it).startswith("OOM other requests") for it in replies)
-    assert values in replies
-    assert readers[-1]("MGET", *range(len(values))) == values
+    replies = []
+    for reader in readers:
+        with suppress(ConnectionError):
+            replies.append(reader.read())
+    assert all(it == expected or str(it).startswith("OOM other requests") for it in replies)
+    assert len(replies) + int(observer.info("stats")["evicted_clients"]) >= len(readers)
+    # A worker can refuse its command. An event loop has run it already, and can only disconnect.
+    assert keys == 1 or (len(replies) == len(readers) and expected in replies)
+    assert Client(node.port, is_binary=True)(*command) == expected
 
 
 def budget_bytes(client):

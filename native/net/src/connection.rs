@@ -261,8 +261,9 @@ impl Connection {
         Ok(())
     }
 
-    /// Reports the buffers to the server, which applies its limits to them.
-    pub(crate) fn note_buffers(&self, server: &Server) {
-        server.note_buffers(&self.client, self.backlog.len(), self.output.len());
+    /// Reports the buffers to the server, which applies its limits to them. True if the connection
+    /// must be closed at once.
+    pub(crate) fn note_buffers(&self, server: &Server) -> bool {
+        server.note_buffers(&self.client, self.backlog.len(), self.output.len())
     }
 }

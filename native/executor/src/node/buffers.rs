@@ -72,11 +72,13 @@ pub fn charge_client(server: &Server, client: &Client) -> bool {
 
 /// [`charge_client`] outside a command. Disconnects clients before they exhaust the machine.
 #[inline(never)]
-pub fn charge_buffers(server: &Server, client: &Client) {
+pub fn charge_buffers(server: &Server, client: &Client) -> bool {
     let account = server.engine().account();
-    if charge_client(server, client) && account.bytes(Purpose::Clients) > account.ceiling() {
+    let has_grown = charge_client(server, client);
+    if has_grown && account.bytes(Purpose::Clients) > account.ceiling() {
         server.dismiss(steady_ms());
     }
+    has_grown
 }
 
 /// Charges the small changes of all clients, and what is kept for reuse.
@@ -136,8 +138,9 @@ impl Server {
     }
 
     /// Records how many bytes the transport holds for a client: `queued` input and `unsent`
-    /// replies. Disconnects this client or others if that exceeds a limit.
-    pub fn note_buffers(&self, client: &Client, queued: usize, unsent: usize) {
+    /// replies. Disconnects this client or others if that exceeds a limit. Returns true if the
+    /// transport must free these replies before it serves another client.
+    pub fn note_buffers(&self, client: &Client, queued: usize, unsent: usize) -> bool {
         let was_unsent = client.unsent.swap(unsent, Relaxed);
         let before = client.queued.swap(queued, Relaxed) + was_unsent;
         if unsent < was_unsent {
@@ -145,10 +148,12 @@ impl Server {
         }
         note_reply(client, unsent);
         forget_sent_reply(client);
-        charge_buffers(self, client);
+        if charge_buffers(self, client) && unsent > was_unsent && self.shed_unread_replies(client) {
+            return true;
+        }
         let growth = (queued + unsent).saturating_sub(before);
         if growth == 0 {
-            return;
+            return false;
         }
         // The limits are behind a global lock, and mostly only the input has grown.
         let output = client.output_bytes();
@@ -156,6 +161,7 @@ impl Server {
             client.overflow();
         }
         self.after_buffer_growth(growth, steady_ms());
+        false
     }
 
     /// The `client-output-buffer-limit` of the client's class.

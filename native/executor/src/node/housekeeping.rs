@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use ferric_engine::account::Purpose;
 
 use crate::base::control::Control;
-use crate::node::buffers::charge_all;
+use crate::node::buffers::{CHARGE_STEP_BYTES, charge_all};
 use crate::node::release::misses_refusals;
 use crate::node::server::Server;
 use crate::state::clients::streaming::STALLED;
@@ -45,6 +45,34 @@ impl Server {
             growth.store(0, Relaxed);
             self.dismiss(now_ms);
         }
+    }
+
+    /// If the process is about to run out of memory, disconnects a client whose unread replies have
+    /// just `grown`, and returns true. The client with the most follows, or stalled clients would
+    /// keep that memory for ever. It alone is not enough, because it is closed only later.
+    #[cold]
+    pub(crate) fn shed_unread_replies(&self, grown: &Client) -> bool {
+        let is_large = grown.unsent.load(Relaxed) >= CHARGE_STEP_BYTES;
+        if !is_large || !self.engine().account().stops_small_work(0, grown.memory() as u64) {
+            return false;
+        }
+        let unread = |client: &Client| client.unsent.load(Relaxed);
+        let is_candidate =
+            |client: &Client| unread(client) >= CHARGE_STEP_BYTES && !client.no_evict.load(Relaxed);
+        let clients = self.clients().list();
+        let others =
+            clients.iter().map(|it| &**it).filter(|it| it.id != grown.id && is_candidate(it));
+        let own = Some(grown).filter(|it| is_candidate(it));
+        for client in own.into_iter().chain(others.max_by_key(|it| unread(it))) {
+            client.log_disconnect(&format!(
+                "the machine or container is out of memory, and this client has not read {} bytes \
+                 of replies",
+                unread(client)
+            ));
+            self.stats().evicted_clients(1);
+            client.dismiss();
+        }
+        own.is_some()
     }
 
     /// Runs `dismiss` on behalf of a client, and returns the action for that client's own

@@ -94,8 +94,8 @@ impl EventLoop {
     fn note_output(&mut self, key: ConnectionKey) {
         let Some(connection) = find(&mut self.connections, key) else { return };
         let has_output = connection.has_output();
-        if has_output || connection.awaits_writable {
-            connection.note_buffers(&self.server);
+        if (has_output || connection.awaits_writable) && connection.note_buffers(&self.server) {
+            return self.close(key);
         }
         if has_output != std::mem::replace(&mut connection.awaits_writable, has_output) {
             let interest = if has_output { BOTH } else { Interest::READABLE };

@@ -13,7 +13,9 @@ use std::time::Duration;
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::{thread, time};
 
-use super::{Account, Charge, Purpose, RESERVE_BYTES, SMALL_WORK_BYTES, STEP_BYTES};
+use super::{
+    Account, Charge, MAX_SMALL_WAIT, Purpose, RESERVE_BYTES, SMALL_WORK_BYTES, STEP_BYTES,
+};
 
 /// A buffer takes the budget divided by this, within the two limits.
 const BUFFER_DIVISOR: u64 = 32;
@@ -94,26 +96,14 @@ impl Account {
         }
     }
 
-    /// Waits until work that holds `own` bytes may take a small buffer of `more`. The caller must
-    /// hold no lock and no epoch.
-    ///
-    /// # Errors
-    /// The memory has not become free in time, or the wait was cancelled.
-    pub(crate) fn await_small_buffer(
-        &self,
-        more: u64,
-        own: u64,
-        is_cancelled: &dyn Fn() -> bool,
-    ) -> Result<(), NoMemory> {
+    /// Delays work that holds `own` bytes until it may take a small buffer of `more`. That is never
+    /// denied, because commands may depend on the work. The caller must hold no lock and no epoch.
+    pub(crate) fn await_small_buffer(&self, more: u64, own: u64) {
         let mut waited = Duration::ZERO;
-        while more >= STEP_BYTES && self.stops_small_work(more, own) {
-            if waited >= MAX_WAIT || is_cancelled() {
-                return Err(NoMemory(more));
-            }
+        while more >= STEP_BYTES && waited < MAX_SMALL_WAIT && self.stops_small_work(more, own) {
             thread::sleep(POLL_INTERVAL);
             waited += POLL_INTERVAL;
         }
-        Ok(())
     }
 
     /// Whether the process can take `more` bytes, and still has `reserve` left.
@@ -177,7 +167,7 @@ impl Charge {
         let before = self.bytes();
         let more = bytes.saturating_sub(before);
         if more <= SMALL_WORK_BYTES {
-            account.await_small_buffer(more, before, is_cancelled)?;
+            account.await_small_buffer(more, before);
             self.set(account, before + more);
             return Ok(());
         }

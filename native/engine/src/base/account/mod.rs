@@ -14,6 +14,7 @@ mod work;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use ferric_io::platform::trim_memory;
 
@@ -30,6 +31,9 @@ pub use work::{Refusable, Shortage, Waits, Work, grant, may_store, note_value, w
 pub const SMALL_WORK_BYTES: u64 = 4 << 20;
 /// Less than this never waits. The reserve has room for that much in every thread.
 const STEP_BYTES: u64 = 256 << 10;
+/// How long small work waits for the last memory. Other small work frees it much sooner, and a
+/// longer wait would keep the workers from the commands that need none.
+const MAX_SMALL_WAIT: Duration = Duration::from_secs(1);
 /// What the runtime leaves of the 128 MiB that a server needs beyond its budget.
 const SLACK_BYTES: u64 = 24 << 20;
 /// However large the indexes are, commands get this much, and the budget divided by the divisor.
@@ -175,6 +179,12 @@ impl Account {
         self.stops_request(0, self.has_others(own))
     }
 
+    /// Whether even small work that holds `own` bytes must not take `more`. Work that is alone may,
+    /// because no other could free memory for it.
+    pub fn stops_small_work(&self, more: u64, own: u64) -> bool {
+        self.has_others(own) && self.pressure(more) == Pressure::Exhausted
+    }
+
     /// Whether the commands of other threads still fit once a search query has taken `more` bytes,
     /// which lowers their limit.
     pub fn can_spare(&self, more: u64) -> bool {
@@ -274,12 +284,6 @@ impl Account {
     fn stops_request(&self, more: u64, has_others: bool) -> bool {
         let competes = has_others && self.in_use().saturating_add(more) > self.limit() / 2;
         self.pressure(more).stops_request(competes)
-    }
-
-    /// Whether small work that holds `own` bytes has to wait before it takes `more`. Work that is
-    /// alone would wait for nothing.
-    fn stops_small_work(&self, more: u64, own: u64) -> bool {
-        self.has_others(own) && self.pressure(more) == Pressure::Exhausted
     }
 
     fn left_of(&self, memory: u64) -> u64 {

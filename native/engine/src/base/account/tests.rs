@@ -1,6 +1,4 @@
-use std::time::Duration;
-
-use ferric_runtime::{sim, thread};
+use ferric_runtime::{sim, thread, time};
 
 use super::*;
 
@@ -283,7 +281,7 @@ fn the_caches_give_way_to_the_threads_of_a_compaction() {
 }
 
 /// Twelve threads each try to take 3 MiB of the 21 that a large request has left, and keep them for
-/// half a second. Returns the least memory that was free.
+/// a while. Returns the least memory that was free.
 fn least_free_beside_small_work(run: fn(&Arc<Account>, &dyn Fn())) -> u64 {
     let (account, free) = measured(21);
     let _large = charge(&account, Purpose::Scripts, 60);
@@ -293,7 +291,7 @@ fn least_free_beside_small_work(run: fn(&Arc<Account>, &dyn Fn())) -> u64 {
         thread::spawn(move || {
             run(&account, &|| {
                 least.fetch_min(free.fetch_sub(3 * MIB, Relaxed).saturating_sub(3 * MIB), Relaxed);
-                thread::sleep(Duration::from_millis(500));
+                thread::sleep(Duration::from_millis(100));
                 free.fetch_add(3 * MIB, Relaxed);
             });
         })
@@ -330,21 +328,26 @@ fn small_buffers_take_turns_before_they_use_up_the_reserve() {
 }
 
 #[test]
-fn small_work_is_refused_only_if_others_keep_the_last_memory() {
-    for (others, expected) in [(0, None), (60, Some(Shortage::Crowded))] {
+fn small_work_waits_a_second_for_others_and_only_a_command_is_then_refused() {
+    let cases = [(0, None, Duration::ZERO), (60, Some(Shortage::Crowded), MAX_SMALL_WAIT)];
+    for (others, expected, wait) in cases {
         sim::run(1, move || {
             let (account, _free) = measured(8);
             let _unread = charge(&account, Purpose::Clients, others);
-            let reserve =
-                |bytes| Charge::new(Purpose::Transfers).reserve(&account, bytes, &|| false);
-            assert_eq!(reserve(STEP_BYTES - 1), Ok(()));
-            assert_eq!(reserve(MIB).is_ok(), expected.is_none());
+            let began = time::now();
+            for bytes in [STEP_BYTES - 1, MIB] {
+                assert_eq!(
+                    Charge::new(Purpose::Transfers).reserve(&account, bytes, &|| false),
+                    Ok(())
+                );
+            }
+            assert_eq!(time::since(began).as_secs(), wait.as_secs());
             let mut work = Work::begin(&account, 0);
             while ask(Purpose::Replies, 1) == Some(Shortage::Temporary) {
                 work.wait();
             }
             assert_eq!(work.shortage(), expected);
-            assert!(account.waits() <= 1);
+            assert_eq!(time::since(began).as_secs_f64().round(), 2.0 * wait.as_secs_f64());
         });
     }
 }

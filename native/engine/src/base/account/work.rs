@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use ferric_io::platform::trim_memory;
 use ferric_runtime::{thread, time, watchdog};
 
-use super::{Account, Purpose, SMALL_WORK_BYTES, STEP_BYTES};
+use super::{Account, MAX_SMALL_WAIT, Purpose, SMALL_WORK_BYTES, STEP_BYTES};
 
 /// A command that starts again gets this many times what it had reached, so that the repeated work
 /// is a fraction of the whole.
@@ -86,6 +86,8 @@ struct State {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Waits {
     waited: Duration,
+    /// The part of it in which the command was small.
+    waited_small: Duration,
     evictions: u32,
     exhaustions: u32,
     /// The bytes that it has last reserved.
@@ -322,7 +324,8 @@ impl State {
             return None;
         }
         self.wanted = wanted;
-        Some(if self.waits.waited < MAX_WAIT { Shortage::Temporary } else { Shortage::Crowded })
+        let may_wait = self.waits.waited_small < MAX_SMALL_WAIT;
+        Some(if may_wait { Shortage::Temporary } else { Shortage::Crowded })
     }
 
     /// All that it holds, also through other charges.
@@ -356,7 +359,8 @@ impl State {
         if self.wanted <= SMALL_WORK_BYTES {
             // Only the process has stopped it. Waiting for twice as much bounds its reruns.
             let is_stopped = self.account.stops_small_work(2 * self.wanted, self.own_bytes());
-            if is_stopped && self.waits.waited < MAX_WAIT {
+            self.waits.waited_small += POLL_INTERVAL;
+            if is_stopped && self.waits.waited_small < MAX_SMALL_WAIT {
                 self.waits.waited += POLL_INTERVAL;
                 return false;
             }

@@ -1,7 +1,6 @@
 //! One round of compaction: copies input segments to merged segments.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use ferric_io::File;
 use ferric_runtime::sync::Mutex;
@@ -119,9 +118,9 @@ impl<'m> Round<'m> {
 
     /// Copies the needed records of a segment.
     fn merge(&mut self, input: &SegmentInfo) -> Result<(), Failure> {
-        // It continues after a timeout, because the memory may be held by writes that wait for it.
-        let is_halted = || self.throttle.rest(Duration::ZERO).is_err();
-        _ = self.core.residency.account().await_small_buffer(BUFFER_BYTES, 0, &is_halted);
+        if !self.is_urgent {
+            self.core.residency.account().await_small_buffer(BUFFER_BYTES, 0);
+        }
         let Some(mut place) = self.core.log.segments.on_disk(input.start) else { return Ok(()) };
         place.file = self.core.log.paced_segment((input.number, place.file), self.is_urgent);
         match Hinted::open(&place, self.files.log_id, input, &self.filter) {

@@ -1,5 +1,8 @@
 //! Work that does not fit in memory is refused whole, and work that fits is not.
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use ferric_engine::Access;
@@ -244,6 +247,24 @@ fn a_command_that_cannot_fit_is_dropped_as_it_arrives_and_aborts_its_transaction
         assert!(store.feed(b"").0.starts_with(b"-EXECABORT"));
         assert_eq!(store.say("GET n"), "0");
     }
+}
+
+#[test]
+fn unread_replies_end_their_connections_before_the_process_runs_out_of_memory() {
+    static FREE: AtomicU64 = AtomicU64::new(11 << 20);
+    let store = open_with(SimIo::new(), |options| {
+        options.free_memory = Some(Arc::new(|| FREE.load(Relaxed)));
+    });
+    let sessions = [(); 4].map(|()| store.server.connect(local_peer(3)).expect("accepted"));
+    let must_close =
+        |at: usize, unsent| store.server.note_buffers(sessions[at].client(), 0, unsent);
+    let killed = || sessions.each_ref().map(|session| session.client().is_killed());
+    assert!(!must_close(0, 3 * MIB) && !must_close(1, 2 * MIB));
+    FREE.store(9 << 20, Relaxed);
+    assert!(!must_close(2, 1000));
+    assert_eq!(killed(), [false; 4]);
+    assert!(must_close(3, MIB));
+    assert_eq!(killed(), [true, false, false, true]);
 }
 
 fn feed(store: &Store, session: &mut Session, input: &[u8]) -> Next {
