@@ -31,6 +31,9 @@ use output_limits::OutputLimit;
 
 pub use access::Credential;
 
+/// The free memory is measured whenever a longer backlog of messages has grown by this much.
+const MIN_WATCHED_BACKLOG_BYTES: usize = 256 << 10;
+
 /// The name of `import`'s connections, whose writes evict nothing for a search index. A name reaches
 /// the leader through followers of every release.
 pub const IMPORTER_NAME: &str = "ferricstore-import";
@@ -286,6 +289,12 @@ impl Client {
         limit: OutputLimit,
         now_ms: impl Fn() -> u64,
     ) {
+        let backlog = self.mailbox.bytes();
+        if backlog >= MIN_WATCHED_BACKLOG_BYTES
+            && self.is_out_of_memory(backlog, message.bytes().len())
+        {
+            return self.drop_backlog(backlog);
+        }
         match self.mailbox.put(message, hold, limit, now_ms) {
             PutOutcome::Accepted => {}
             PutOutcome::Held => {
@@ -293,6 +302,26 @@ impl Client {
             }
             PutOutcome::Overflow => self.overflow(),
         }
+    }
+
+    /// Whether the process has no memory for `more` bytes of messages behind this backlog. Messages
+    /// are shared among subscribers, so only a measurement can tell.
+    #[cold]
+    fn is_out_of_memory(&self, backlog: usize, more: usize) -> bool {
+        let steps = (backlog % MIN_WATCHED_BACKLOG_BYTES + more) / MIN_WATCHED_BACKLOG_BYTES;
+        steps > 0 && self.charge.lock().note_shared((steps * MIN_WATCHED_BACKLOG_BYTES) as u64)
+    }
+
+    /// Disconnects the client, and frees its messages before the next one is published.
+    #[cold]
+    fn drop_backlog(&self, backlog: usize) {
+        self.mailbox.close();
+        self.log_disconnect(&format!(
+            "the machine or container is out of memory, and this client has not read {backlog} \
+             bytes of messages"
+        ));
+        self.overflowed.store(true, Relaxed);
+        self.overflow();
     }
 
     /// Disconnects the client for exceeding its output limit.

@@ -303,6 +303,13 @@ impl Mailbox {
         (taken, all)
     }
 
+    /// Drops all messages, and all later ones.
+    pub fn close(&self) {
+        let mut state = self.state.lock();
+        *state = State { closed: true, ..State::default() };
+        self.bytes.store(0, Ordering::Release);
+    }
+
     /// Drops all messages.
     pub fn clear(&self) {
         let mut state = self.state.lock();

@@ -173,6 +173,12 @@ impl Account {
         self.limit() / 4
     }
 
+    /// The part of [`Account::input_share`] that the process has now. Within its reserve it has none,
+    /// so large commands arrive one at a time.
+    pub fn free_input_share(&self) -> u64 {
+        if self.pressure(0) >= Pressure::Critical { 0 } else { self.input_share() }
+    }
+
     /// Whether a request that holds `own` bytes of the charges of commands and clients must stop
     /// growing, because the process is about to run out of memory.
     pub fn is_crowded(&self, own: u64) -> bool {
@@ -337,6 +343,15 @@ impl Charge {
     /// The bytes that are charged.
     pub fn bytes(&self) -> u64 {
         self.held.as_ref().map_or(0, |(_, bytes)| *bytes)
+    }
+
+    /// Notes `bytes` that its owner has got, but that are shared with others and so not charged.
+    /// Returns whether the process is about to run out of memory.
+    pub fn note_shared(&self, bytes: u64) -> bool {
+        self.held.as_ref().is_some_and(|(account, _)| {
+            account.note_uncharged(bytes);
+            account.pressure(0) == Pressure::Exhausted
+        })
     }
 
     /// Changes the charge, whatever the limit. It moves to `account` if the store was reopened.

@@ -351,3 +351,27 @@ fn small_work_waits_a_second_for_others_and_only_a_command_is_then_refused() {
         });
     }
 }
+
+#[test]
+fn the_time_in_the_queue_for_a_thread_counts_as_a_wait_for_memory() {
+    for (queued_s, waits_s) in [(0, 10.0), (7, 3.0), (60, 0.0)] {
+        sim::run(1, move || {
+            let account = Account::new(BUDGET, Some(2 * BUDGET));
+            let _unread = charge(&account, Purpose::Clients, 220);
+            let mut work = Work::begin(&account, 0);
+            work.note_queue_time(Duration::from_secs(queued_s));
+            let began = time::now();
+            while ask(Purpose::Replies, 20) == Some(Shortage::Temporary) {
+                work.wait();
+            }
+            assert_eq!(work.shortage(), Some(Shortage::Crowded));
+            assert_eq!(time::since(began).as_secs_f64().round(), waits_s);
+        });
+    }
+}
+
+#[test]
+fn uploads_get_no_share_of_the_reserve() {
+    let shares = [21, 19].map(|mebibytes| measured(mebibytes).0.free_input_share());
+    assert_eq!(shares, [31 * MIB, 0]);
+}

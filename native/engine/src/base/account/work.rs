@@ -78,6 +78,8 @@ struct State {
     wanted: u64,
     /// [`Account::lasting`] when the attempt began.
     lasting: u64,
+    /// See [`Work::note_queue_time`].
+    queue_time: Duration,
     waits: Waits,
 }
 
@@ -113,6 +115,7 @@ impl Work {
             shortage: None,
             wanted: 0,
             lasting: account.lasting(),
+            queue_time: Duration::ZERO,
             waits: Waits::default(),
         }));
         debug_assert!(outer.is_none(), "a thread runs one long command at a time");
@@ -131,6 +134,12 @@ impl Work {
             state.waits = waits;
             state.set(Purpose::Reserved, waits.reserved.min(state.share()));
         });
+    }
+
+    /// Notes how long the command has waited for its thread. That counts toward its wait for memory.
+    /// Otherwise each of many would block a thread for the full time, and delay all behind it.
+    pub fn note_queue_time(&mut self, time: Duration) {
+        with_state(|state| state.queue_time = time);
     }
 
     /// Notes that the attempt has ended because others have its keys.
@@ -155,6 +164,11 @@ impl Work {
     pub fn wait(&mut self) {
         with_state(|state| {
             state.account.waits.fetch_add(1, Relaxed);
+            let queue_time = std::mem::take(&mut state.queue_time);
+            state.waits.waited += queue_time;
+            if state.wanted <= SMALL_WORK_BYTES {
+                state.waits.waited_small += queue_time;
+            }
             state.release();
         });
         while with_state(State::reserve) == Some(false) {

@@ -35,6 +35,9 @@ impl Batch<'_> {
         account::note_value(multi.map_or(0, Multi::longest_command));
         args.iter().for_each(|arg| account::note_value(arg.len()));
         account::grant(Purpose::Fetched, self.session.fetched.charged_bytes());
+        if let Some(queued) = self.session.running.queued.take() {
+            work.note_queue_time(time::since(queued));
+        }
         if let Some(waits) = self.session.running.memory_waits.take() {
             work.resume(*waits);
             self.access.unpinned(|| engine.make_room());

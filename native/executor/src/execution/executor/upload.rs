@@ -94,7 +94,7 @@ fn ask(
     if since_ms.is_some() {
         session.touch(now_ms);
     }
-    let Some(job) = accepted.ticket.ask(bytes, account.input_share()) else {
+    let Some(job) = accepted.ticket.ask(bytes, account.free_input_share()) else {
         session.client().is_uploading.store(true, Relaxed);
         return Ok(Next::Read);
     };

@@ -53,6 +53,8 @@ impl Server {
             self.node.stats.refused();
             return Err(OwnError::TooManyClients.reply());
         }
+        // Publishers find the account through this charge.
+        client.charge.lock().set(self.engine().account(), 0);
         // From here on the session's drop removes the client.
         let random = self.node.random.hash_one(id);
         let mut session = {

@@ -50,6 +50,8 @@ pub struct Running {
     pub(super) monitor_lines: Vec<Arc<[u8]>>,
     /// When the command first stopped to be run again.
     stopped: Option<Instant>,
+    /// When it was handed to the workers, until one runs it.
+    pub(crate) queued: Option<Instant>,
     /// When it last started again after a wait for memory.
     pub restarted: Option<Instant>,
     /// Set if it has stopped for another reason since such a wait.
@@ -124,6 +126,7 @@ impl Session {
     pub(crate) fn note_stop(&mut self, next: &Next, engine: &Engine) {
         self.running.thaw_subscriptions();
         self.running.stopped.get_or_insert_with(time::now);
+        self.running.queued = (*next == Next::Long).then(time::now);
         if matches!(next, Next::Long | Next::Cold) {
             self.begin_attempt();
         } else if *next == Next::Busy

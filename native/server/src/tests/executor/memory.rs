@@ -267,6 +267,27 @@ fn unread_replies_end_their_connections_before_the_process_runs_out_of_memory() 
     assert_eq!(killed(), [true, false, false, true]);
 }
 
+#[test]
+fn a_subscriber_with_a_backlog_is_disconnected_before_the_process_runs_out_of_memory() {
+    static FREE: AtomicU64 = AtomicU64::new(11 << 20);
+    let store = open_with(SimIo::new(), |options| {
+        options.free_memory = Some(Arc::new(|| FREE.load(Relaxed)));
+    });
+    let sessions = ["behind", "current"].map(|channel| {
+        let mut session = store.server.connect(local_peer(3)).expect("accepted");
+        feed(&store, &mut session, &command(&format!("SUBSCRIBE {channel}")));
+        session
+    });
+    let publish = |channel: &[u8]| send(&store, &[b"PUBLISH", channel, &vec![b'm'; MIB / 2]]);
+    let killed = || sessions.each_ref().map(|session| session.client().is_killed());
+    assert_eq!([publish(b"behind"), publish(b"behind")], ["1", "1"]);
+    assert_eq!(killed(), [false, false]);
+    FREE.store(9 << 20, Relaxed);
+    [&b"behind"[..], b"current"].into_iter().for_each(|channel| _ = publish(channel));
+    assert_eq!(killed(), [true, false]);
+    assert_eq!(sessions[0].client().mailbox().bytes(), 0);
+}
+
 fn feed(store: &Store, session: &mut Session, input: &[u8]) -> Next {
     store.server.execute(session, input, &mut Vec::new(), false).next
 }
