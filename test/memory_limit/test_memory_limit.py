@@ -34,7 +34,16 @@ import history
 import large_collections
 import pytest
 from control_group import memory_limit
-from support import TIMEOUT_S, Client, Process, encode, free_port, incompressible, seed, wait_until
+from support import (
+    TIMEOUT_S,
+    Client,
+    Process,
+    encode,
+    free_port,
+    incompressible,
+    seed,
+    wait_until,
+)
 from support.machine import harness_program, positive
 
 DEFAULT_DATA_MIB = 2560
