@@ -179,7 +179,8 @@ def test_many_small_replies_do_not_exceed_the_reserve(node, group, start, option
     for reader in readers:
         reader.socket.sendall(encode(command))
     for reader in readers:
-        select.select([reader.socket], [], [], TIMEOUT_S)
+        readable, _, _ = select.select([reader.socket], [], [], TIMEOUT_S)
+        assert readable, f"a client waits for others to read:\n{observer('CLIENT', 'LIST')}"
     replies = []
     for reader in readers:
         with suppress(ConnectionError):
