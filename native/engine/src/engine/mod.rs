@@ -447,7 +447,8 @@ impl Engine {
         self.maintainer.request(done);
     }
 
-    /// Up to `limit` keys whose values are known to be unreadable. Locks each shard briefly.
+    /// Up to `limit` keys whose values are known to be unreadable. Locks each shard briefly, and
+    /// may read from disk.
     pub fn damaged(&self, limit: usize) -> Vec<DamagedKey> {
         self.core.list_damaged(&self.files, limit)
     }

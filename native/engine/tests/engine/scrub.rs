@@ -8,7 +8,7 @@ use std::time::Duration;
 use ferric_engine::io::Io;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{BackupSummary, Durability, Engine, Options, Verifier, VerifyError};
-use ferric_test_support::{CapturedLog, Receive};
+use ferric_test_support::{CapturedLog, Receive, wait_for};
 
 use crate::common::disk::{RecordLocation, bytes, overwrite, records};
 use crate::common::model::value;
@@ -107,7 +107,8 @@ fn a_scheduled_pass_names_a_damaged_key_that_nobody_has_read() {
     let engine =
         Engine::open(Options { max_memory: SMALL_BUDGET, scrub_interval, ..settings(&io) });
     let engine = engine.expect("open");
-    eventually("the key is named", || engine.damaged(9).iter().any(|it| it.key == Some(name(7))));
+    let listed = wait_for("the key is listed", || engine.damaged(9).pop());
+    assert_eq!(listed.key, Some(name(7)), "it has its name from the start");
     eventually("the file is listed", || !engine.corruption().is_empty());
     let found = &engine.corruption()[0];
     assert_eq!((&found.file, found.offset), (&record.file, record.offset as u64));

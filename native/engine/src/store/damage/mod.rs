@@ -16,6 +16,7 @@ use std::path::PathBuf;
 use ferric_runtime::random::HashSet;
 
 pub(crate) use monitor::CorruptionMonitor;
+use monitor::own_name_of;
 
 use crate::base::sort::sort_by;
 use crate::format::address::ChainLocation;
@@ -51,21 +52,31 @@ impl Core {
         self.keyspace.shards().iter().map(|shard| shard.read().corrupt_values.len() as u64).sum()
     }
 
-    /// Up to `limit` damaged keys, by file and offset.
+    /// Up to `limit` damaged keys, by file and offset. May read from disk.
     pub(crate) fn list_damaged(&self, files: &Files, limit: usize) -> Vec<DamagedKey> {
         let mut listed = Vec::new();
-        for shard in self.keyspace.shards() {
+        for (shard_number, shard) in self.keyspace.shards().iter().enumerate() {
             let shard = shard.read();
             for (at, damage) in &shard.corrupt_values.by_entry {
                 if let Some((number, space, _)) = damage.find(&shard, *at) {
                     let space = (!is_hidden(space.id)).then_some(number as u16);
-                    listed.push(self.describe(files, damage, space));
+                    let is_new = damage.name.is_none() && !damage.reported;
+                    let to_name = is_new.then(|| ((shard_number, *at), damage.clone()));
+                    listed.push((self.describe(files, damage, space), to_name));
                 }
             }
         }
-        sort_by(&mut listed, |a, b| (&a.file, a.offset, &a.key).cmp(&(&b.file, b.offset, &b.key)));
+        sort_by(&mut listed, |(a, _), (b, _)| {
+            (&a.file, a.offset, &a.key).cmp(&(&b.file, b.offset, &b.key))
+        });
         listed.truncate(limit);
-        listed
+        // The monitor names new entries only in its next round, and no name means that it is lost.
+        for (key, to_name) in &mut listed {
+            if let Some((at, damage)) = to_name.take_if(|(_, it)| !self.is_remote(it.record)) {
+                key.key = own_name_of(self, at, &damage).map(|name| name.key.to_vec());
+            }
+        }
+        listed.into_iter().map(|(key, _)| key).collect()
     }
 
     fn describe(&self, files: &Files, damage: &CorruptValue, space: Option<u16>) -> DamagedKey {

@@ -296,7 +296,7 @@ impl Core {
 }
 
 /// The name stored in a corrupt record, if it is consistent with the index entry.
-fn own_name_of(core: &Core, (number, at): At, damage: &CorruptValue) -> Option<Name> {
+pub(super) fn own_name_of(core: &Core, (number, at): At, damage: &CorruptValue) -> Option<Name> {
     let (header, name) = own_name(core, damage.record)?;
     let shard = core.keyspace.shards()[number].read();
     let (_, _, slot) = damage.find(&shard, at)?;
