@@ -496,7 +496,7 @@ defmodule FerricStore.Native do
   @spec json_reply_sized(term(), encoded? :: boolean(), pos_integer()) :: binary()
   defnif json_reply_sized(reply, encoded?, size)
 
-  @doc "What has been published to a client, as terms; as much of it as a reply may have."
+  @doc "The next few messages for a client. All subscribers share the text of a long one."
   @spec messages(session()) :: [term()]
   defnif messages(session)
 

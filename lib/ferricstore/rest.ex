@@ -128,6 +128,8 @@ defmodule FerricStore.REST do
       idle_timeout: 300_000,
       max_keepalive: :infinity,
       max_concurrent_streams: 256,
+      # Beyond this, the messages for an HTTP/2 subscriber wait in the store, which limits them.
+      max_stream_buffer_size: 64 * 1024,
       # Reads of up to 64 KiB each that may arrive before flow control takes effect.
       active_n: 16
     }

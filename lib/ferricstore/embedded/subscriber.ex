@@ -225,7 +225,7 @@ defmodule FerricStore.Embedded.Subscriber do
     end
   end
 
-  # About 1 MiB at a time, so that a steady flow does not keep requests waiting.
+  # A few at a time, so that a steady flow does not keep requests waiting.
   defp forward(session, state) do
     with [_ | _] = messages <- Native.messages(session) do
       for message <- messages, wanted?(message, state.wanted), do: tell(message, state.subscriber)

@@ -172,14 +172,18 @@ fn await_durable<'a>(
     Ok(waiting::call_when_durable(env, server.engine(), position, caller))
 }
 
-/// The messages that have been published to a client since the last call.
+/// The next few messages that have been published to a client.
 #[rustler::nif]
 fn messages<'a>(env: Env<'a>, client: ResourceArc<Client>) -> NifResult<Vec<Term<'a>>> {
     let Some(mut session_state) = client.state()? else { return Ok(Vec::new()) };
     let SessionState { session, replies, .. } = &mut *session_state;
     replies.clear();
-    client.store.server().execute(session, &[], replies, false);
-    terms::from_replies(env, replies)
+    let long = client.store.server().share_messages(session, replies);
+    let mut messages = terms::from_replies(env, replies)?;
+    if let Some(message) = long {
+        messages.push(terms::from_shared(env, message)?);
+    }
+    Ok(messages)
 }
 
 /// See [`versions::version_of`].

@@ -1,8 +1,10 @@
 //! Replies as Erlang terms, for the embedded API.
 
+use std::sync::Arc;
+
 use ferric_resp::Value;
 use rustler::thread::is_scheduler_thread;
-use rustler::{Encoder, Env, Error, NewBinary, NifResult, Term};
+use rustler::{Encoder, Env, Error, NewBinary, NifResult, Resource, ResourceArc, Term};
 
 use crate::atoms;
 
@@ -25,6 +27,28 @@ pub(crate) fn from_replies<'a>(env: Env<'a>, mut bytes: &[u8]) -> NifResult<Vec<
         bytes = &bytes[len..];
     }
     Ok(terms)
+}
+
+/// A message that lives as long as the binaries that refer to it.
+struct SharedMessage(Arc<[u8]>);
+
+#[rustler::resource_impl]
+impl Resource for SharedMessage {}
+
+/// The term of a long message, whose text refers to the bytes that all its subscribers share. Its
+/// channel is copied, because a receiver may keep that for long.
+pub(crate) fn from_shared(env: Env<'_>, message: Arc<[u8]>) -> NifResult<Term<'_>> {
+    let Ok(Some((Value::Array(parts), len))) = Value::borrow(&message) else {
+        return from_reply(env, &message);
+    };
+    let Some((Value::Bulk(text), others)) = parts.split_last() else {
+        return from_reply(env, &message);
+    };
+    let end = len - b"\r\n".len();
+    let shared = ResourceArc::new(SharedMessage(Arc::clone(&message)));
+    let text = shared.make_binary(env, |it| &it.0[end - text.len()..end]);
+    let terms = others.iter().map(|part| term(env, part)).chain([text.encode(env)]);
+    Ok(terms.collect::<Vec<_>>().encode(env))
 }
 
 /// Recurses as deep as the reply is nested, which the parser bounds.

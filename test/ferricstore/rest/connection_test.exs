@@ -97,6 +97,25 @@ defmodule FerricStore.REST.ConnectionTest do
     assert read_until(post, "1]\n\n") =~ "data: message,chat,[ 1]\n"
   end
 
+  test "a long message is the same wherever its pieces end", %{port: port, run: run} do
+    text = String.duplicate("a\r\n b\r\rc\n", 20_000)
+
+    expected = %{
+      "GET" => String.duplicate("a\ndata:  b\ndata:\ndata:c\ndata:", 20_000),
+      "POST" => String.duplicate(~S(a\r\n b\r\rc\n), 20_000)
+    }
+
+    for {method, data} <- expected do
+      socket = connect(port)
+      # A response of HTTP/1.0 has no chunks.
+      :ok = :gen_tcp.send(socket, "#{method} /subscribe/long HTTP/1.0\r\nhost: localhost\r\n\r\n")
+      read_until(socket, "data: subscribe,long,1\n\n")
+      for message <- ["first", text, "last"], do: run.(["PUBLISH", "long", message])
+      received = socket |> read_until("last\n\n") |> String.replace(": heartbeat\n\n", "")
+      assert received == Enum.map_join(["first", data, "last"], &"data: message,long,#{&1}\n\n")
+    end
+  end
+
   test "large bodies wait for the budget, and small ones do not", %{port: port, budget: budget} do
     announce = fn length ->
       socket = connect(port)

@@ -289,11 +289,10 @@ impl Client {
         limit: OutputLimit,
         now_ms: impl Fn() -> u64,
     ) {
-        let backlog = self.mailbox.bytes();
-        if backlog >= MIN_WATCHED_BACKLOG_BYTES
-            && self.is_out_of_memory(backlog, message.bytes().len())
-        {
-            return self.drop_backlog(backlog);
+        // The new message counts, because a client that has stalled holds it outside the mailbox.
+        let (backlog, more) = (self.mailbox.bytes(), message.bytes().len());
+        if backlog + more >= MIN_WATCHED_BACKLOG_BYTES && self.is_out_of_memory(backlog, more) {
+            return self.drop_backlog(backlog + more);
         }
         match self.mailbox.put(message, hold, limit, now_ms) {
             PutOutcome::Accepted => {}

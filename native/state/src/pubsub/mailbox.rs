@@ -22,6 +22,9 @@ const CHUNK_BYTES: usize = 16 << 10;
 /// A chunk without spare capacity grows by this multiple of its length.
 const GROWTH_FACTOR: usize = 7;
 
+/// A client that shares long messages copies those below this length, and about as much at a time.
+const MIN_LONG_BYTES: usize = 16 << 10;
+
 /// An event for a client's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MailEvent {
@@ -76,6 +79,10 @@ impl Chunk {
             Chunk::Short(count, _) => *count as usize,
             Chunk::Shared(_) => 1,
         }
+    }
+
+    fn is_long(&self) -> bool {
+        matches!(self, Chunk::Shared(message) if message.len() >= MIN_LONG_BYTES)
     }
 
     /// The memory that counts toward the output limit.
@@ -279,17 +286,33 @@ impl Mailbox {
         if self.bytes() == 0 {
             return true;
         }
-        let (chunks, all) = self.pop(limit);
+        let (chunks, all) = self.pop(limit, |_| true);
         chunks.iter().for_each(|chunk| chunk.write(reply));
         all
     }
 
-    /// Removes messages of about `limit` bytes. Also returns whether none are left.
-    fn pop(&self, limit: usize) -> (SmallVec<Chunk, 1>, bool) {
+    /// [`Mailbox::take`] of a few messages, which stops before a long one.
+    pub fn take_short(&self, reply: &mut Encoder) -> bool {
+        let (chunks, all) = self.pop(MIN_LONG_BYTES, |chunk| !chunk.is_long());
+        chunks.iter().for_each(|chunk| chunk.write(reply));
+        all
+    }
+
+    /// Removes the next message if it is long, without copying it. It is encoded for RESP2.
+    pub fn take_long(&self) -> Option<Arc<[u8]>> {
+        match self.pop(1, Chunk::is_long).0.pop()? {
+            Chunk::Shared(message) => Some(message),
+            Chunk::Short(..) => None,
+        }
+    }
+
+    /// Removes messages of about `limit` bytes, up to the first chunk that is not wanted. Also
+    /// returns whether none are left.
+    fn pop(&self, limit: usize, is_wanted: impl Fn(&Chunk) -> bool) -> (SmallVec<Chunk, 1>, bool) {
         let mut state = self.state.lock();
         let (mut count, mut size) = (0, 0);
         while size < limit
-            && let Some(chunk) = state.chunks.get(count)
+            && let Some(chunk) = state.chunks.get(count).filter(|it| is_wanted(it))
         {
             size += chunk.size();
             count += 1;

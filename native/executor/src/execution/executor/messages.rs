@@ -1,5 +1,7 @@
 //! Delivers messages to a client that has no pending commands.
 
+use std::sync::Arc;
+
 use ferric_resp::Encoder;
 
 use super::limits::MAX_REPLY_BYTES;
@@ -9,6 +11,17 @@ use crate::node::server::Server;
 use crate::node::session::Session;
 
 impl Server {
+    /// Writes a few of a client's pending messages to `out`. A long one that follows them is
+    /// returned instead, so that its subscribers need no copy each. Call this until there is neither.
+    pub fn share_messages(&self, session: &mut Session, out: &mut Vec<u8>) -> Option<Arc<[u8]>> {
+        session.shares_messages = true;
+        self.execute(session, &[], out, false);
+        session.shares_messages = false;
+        let message = session.client().mailbox().take_long()?;
+        self.stats().batch(steady_ms(), 0, 0, message.len());
+        Some(message)
+    }
+
     /// Writes about [`MAX_REPLY_BYTES`] bytes of a client's pending messages to `out`, without the
     /// setup that commands need. `None` if the client has unfinished commands.
     pub(super) fn deliver_messages(
@@ -24,7 +37,10 @@ impl Server {
         let mut reply = Encoder::with_buffer(std::mem::take(out), session.protocol());
         reply.set_limit(start.saturating_add(self.largest_reply(session)));
         client.mailbox().release(self.commit());
-        let all = client.mailbox().take(&mut reply, MAX_REPLY_BYTES);
+        let all = match session.shares_messages {
+            true => client.mailbox().take_short(&mut reply),
+            false => client.mailbox().take(&mut reply, MAX_REPLY_BYTES),
+        };
         if reply.is_overflown() {
             // The client gets nothing more, not even the earlier messages.
             reply.truncate(start);

@@ -80,6 +80,8 @@ pub struct Session {
     pub own_thread: bool,
     /// See [`Session::set_runs_ahead`].
     pub(crate) runs_ahead: bool,
+    /// The current call leaves long messages in the mailbox, for its caller to share.
+    pub(crate) shares_messages: bool,
     pub origin: Origin,
     pub(crate) seeds: Seeds,
     /// The state of the running command.
@@ -172,6 +174,7 @@ impl Session {
             closing: false,
             own_thread: false,
             runs_ahead: false,
+            shares_messages: false,
             origin: Origin::Client,
             seeds: Seeds(random),
             running: Running::default(),
