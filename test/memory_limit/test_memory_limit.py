@@ -17,7 +17,9 @@ ends with status 77, having tested nothing, without them.
   scripts/check memory-limit --time-series             a history of ten budgets instead, whose first
                                                        range after a crash must take under 2 s
   scripts/check memory-limit --slow-readers 40         this many clients instead, which ask for
-                                                       almost 4 MiB each while 24 MiB are free
+                                                       almost 4 MiB each while 24 MiB are free, or
+                                                       write while 12 MiB are free; and five times
+                                                       as many HTTP subscribers that do not read
   scripts/check memory-limit --limit 512 --threads 64  with the threads of a host of 64 cores, and
                                                        clients forced across them
 """
@@ -190,6 +192,42 @@ def test_many_small_replies_do_not_exceed_the_reserve(node, group, start, option
     # A worker can refuse its command. An event loop has run it already, and can only disconnect.
     assert keys == 1 or (len(replies) == len(readers) and expected in replies)
     assert Client(node.port, is_binary=True)(*command) == expected
+
+
+@pytest.mark.only_with("slow_readers")
+@pytest.mark.parametrize("is_shared", [True, False], ids=["one-channel", "own-channels"])
+def test_http_subscribers_that_do_not_read_exhaust_no_memory(node, start, options, is_shared):
+    http_port = free_port()
+    node.configure(http_port=http_port)
+    start()
+    channels = [0 if is_shared else n for n in range(5 * options.slow_readers)]
+    subscribers = [wait_until("HTTP is served", lambda: Client(http_port)) for _ in channels]
+    for subscriber, channel in zip(subscribers, channels):
+        request = b"GET /subscribe/%d HTTP/1.1\r\nhost: localhost\r\n\r\n" % channel
+        subscriber.socket.sendall(request)
+        assert subscriber.socket.recv(12) == b"HTTP/1.1 200"
+    publisher, message = node.client(), b"a line\n" * 150_000
+    for channel in channels * (1 if is_shared else 8):
+        publisher("PUBLISH", channel, message)
+    assert publisher("SET", "key", "value") == "OK"
+
+
+@pytest.mark.only_with("slow_readers")
+def test_writes_are_refused_while_the_smallest_budget_does_not_fit(node, group, start, options):
+    start()
+    observer, large = node.client(), incompressible(0, 1 << 20)
+    assert observer("SET", "key", "value") == "OK"
+    writers = [Client(node.port) for _ in range(options.slow_readers)]
+    group.limit.write_text(str(group.unreclaimable() + group.kernel_bytes() + (12 << 20)))
+
+    def is_refused(client, *command):
+        return str(client.exchange([command])[0]).startswith("OOM the container has no memory")
+
+    wait_until("writes are refused", lambda: is_refused(observer, "INCR", "n"))
+    assert all(is_refused(it, "SET", "key", large) for it in writers)
+    assert observer("GET", "key") == "value"
+    group.limit.write_text(str(options.limit << 20))
+    wait_until("writes resume", lambda: observer("SET", "key", large) == "OK")
 
 
 def budget_bytes(client):

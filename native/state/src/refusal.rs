@@ -77,6 +77,10 @@ pub fn accesses_keyspace(entry: &CommandEntry) -> bool {
 /// The reply to a command that would add data beyond `maxmemory`.
 pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
+/// The reply to a command that would add data while the rest of the container takes its memory.
+pub const STARVED: &str = "OOM the container has no memory left for writes: raise its limit, or \
+    free what other processes or a tmpfs take";
+
 /// The reply to a write while `min-replicas-to-write` is not met.
 pub const NO_REPLICAS: &str = "NOREPLICAS Not enough good replicas to write.";
 

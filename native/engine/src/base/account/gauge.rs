@@ -66,6 +66,11 @@ impl Gauge {
         }
     }
 
+    /// The free bytes of the last measurement.
+    pub(super) fn last_free(&self) -> u64 {
+        self.free.load(Relaxed)
+    }
+
     /// The free bytes, after a trim if `more` would leave few.
     pub(super) fn free_before(&self, more: u64) -> u64 {
         self.measure(more, 0)

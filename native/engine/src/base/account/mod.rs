@@ -11,8 +11,8 @@ mod pressure;
 mod tests;
 mod work;
 
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -36,6 +36,8 @@ const STEP_BYTES: u64 = 256 << 10;
 const MAX_SMALL_WAIT: Duration = Duration::from_secs(1);
 /// What the runtime leaves of the 128 MiB that a server needs beyond its budget.
 const SLACK_BYTES: u64 = 24 << 20;
+/// What writes need for the smallest budget, and for the buffers beside it.
+const MIN_ROOM_BYTES: u64 = 22 << 20;
 /// However large the indexes are, commands get this much, and the budget divided by the divisor.
 const MIN_LIMIT_BYTES: u64 = 32 << 20;
 const MIN_LIMIT_DIVISOR: u64 = 4;
@@ -96,6 +98,7 @@ pub struct Account {
     queue: background::Queue,
     /// The sum of all [`HeldRecord`]s.
     held_record_bytes: AtomicU64,
+    is_starved: AtomicBool,
     waits: AtomicU64,
     refusals: AtomicU64,
 }
@@ -113,6 +116,7 @@ impl Account {
             gauge: OnceLock::new(),
             queue: background::Queue::default(),
             held_record_bytes: AtomicU64::new(0),
+            is_starved: AtomicBool::new(false),
             waits: 0.into(),
             refusals: 0.into(),
         })
@@ -191,6 +195,13 @@ impl Account {
         self.has_others(own) && self.pressure(more) == Pressure::Exhausted
     }
 
+    /// Whether the rest of the container leaves too little memory for the log, so that commands
+    /// must not add data.
+    #[inline]
+    pub fn is_starved(&self) -> bool {
+        self.is_starved.load(Relaxed)
+    }
+
     /// Whether the commands of other threads still fit once a search query has taken `more` bytes,
     /// which lowers their limit.
     pub fn can_spare(&self, more: u64) -> bool {
@@ -242,6 +253,15 @@ impl Account {
             gauge.note_change(before, resident);
             gauge.refresh();
         }
+    }
+
+    /// Decides [`Account::is_starved`] after a round that leaves `cached` bytes of records and
+    /// objects. They and the requests count as room, so that the store's own load cannot starve it.
+    pub(crate) fn note_room(&self, has_given_way: bool, cached: u64) {
+        let is_short = |gauge: &Gauge| {
+            gauge.last_free().saturating_add(cached + self.in_use()) < MIN_ROOM_BYTES
+        };
+        self.is_starved.store(has_given_way && self.gauge.get().is_some_and(is_short), Relaxed);
     }
 
     /// Whether `more` bytes can be allocated without evicting anything first.

@@ -114,6 +114,7 @@ impl Core {
         let resident = index + idle + segments.buffer_bytes + segments.mapped_bytes + cached;
         self.residency.give_way(resident + account.bytes(Purpose::Search));
         account.note_round(self.residency.memory().max(), index + open + OVERHEAD_BYTES, resident);
+        account.note_room(self.residency.memory().has_given_way(), resident - index);
     }
 
     fn count_pages(&self) -> u64 {

@@ -119,12 +119,12 @@ impl Batch<'_> {
             once::admit_queued(self.server, self.session, multi, entry, args)
                 .map_err(|text| Refusal::of(entry, text))?;
         }
-        if self.server.config().eviction().is_exhausted()
+        if let Some(text) = self.server.growth_refusal()
             && self.leads
             && self.adds_data(entry)
             && !self.is_for_other_groups(entry, args)
         {
-            return Err(Refusal::of(entry, refusal::OUT_OF_MEMORY));
+            return Err(Refusal::of(entry, text));
         }
         if let Some(text) = self.write_refusal
             && !self.is_for_other_groups(entry, args)

@@ -18,7 +18,6 @@ use crate::execution::run::ExecutionEnv;
 use crate::node::context::{Args, Context, Fault, Invocation, Outcome};
 use crate::node::once::count;
 use crate::node::session::Session;
-use crate::state::refusal;
 use crate::state::transactions::Multi;
 
 pub use crate::node::once::PREFIX;
@@ -168,8 +167,8 @@ impl Attempt {
         adds_data: bool,
         run: impl FnOnce(&mut Context<'_, '_>) -> Outcome,
     ) -> Outcome {
-        if adds_data && ctx.caller.server.config().eviction().is_exhausted() {
-            return Err(Fault::error(refusal::OUT_OF_MEMORY));
+        if adds_data && let Some(text) = ctx.caller.server.growth_refusal() {
+            return Err(Fault::error(text));
         }
         count::admit(ctx)?;
         let effects = |ctx: &Context<'_, '_>| (ctx.access.pending_bytes(), ctx.events.len());

@@ -34,8 +34,8 @@ pub(super) struct Commands<'h, 'c, 'e> {
     reply: &'h mut Encoder,
     read_only: bool,
     is_redis_7_0: bool,
-    /// The script must not add data. Cleared by its first write, because it cannot stop midway.
-    is_full: bool,
+    /// Why the script must not add data. Cleared by its first write, because it cannot stop midway.
+    growth_refusal: Option<&'static str>,
     /// The script must not write, for lack of replicas. That is decided once, so that it never
     /// stops midway. A script with flags was admitted or refused as a whole.
     lacks_replicas: bool,
@@ -62,7 +62,7 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
             reply,
             read_only: read_only || flags.no_writes,
             is_redis_7_0: ctx.limits.redis_version() == RedisVersion::V7_0,
-            is_full: ctx.caller.server.config().eviction().is_exhausted() && !flags.allow_oom,
+            growth_refusal: ctx.caller.server.growth_refusal().filter(|_| !flags.allow_oom),
             lacks_replicas: flags.compatible && min_replicas::lacks_replicas(ctx.caller.server),
             is_undecided: !flags.allow_oom,
             ctx,
@@ -102,8 +102,8 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
         if self.lacks_replicas && min_replicas::applies_to(self.ctx.caller.session, entry) {
             return refuse(refusal::NO_REPLICAS.as_bytes());
         }
-        if self.is_full && entry.has(Flag::DenyOom) {
-            return refuse(refusal::OUT_OF_MEMORY.as_bytes());
+        if let Some(text) = self.growth_refusal.filter(|_| entry.has(Flag::DenyOom)) {
+            return refuse(text.as_bytes());
         }
         if self.is_undecided && server.features().limit_writes() {
             let request = WriteRequest { args, access: self.ctx.access, events: None, long: false };
@@ -154,7 +154,7 @@ impl Host for Commands<'_, '_, '_> {
             self.ctx.caller.server.stats().error(&text);
             Refused::Error(text)
         })?;
-        self.is_full &= !entry.has(Flag::Write);
+        self.growth_refusal.take_if(|_| entry.has(Flag::Write));
         if self.is_undecided && entry.has(Flag::DenyOom) {
             self.ctx.access.set_adds_data(true);
         }

@@ -10,7 +10,6 @@ use ferric_runtime::time;
 use super::host::Commands;
 use crate::execution::{memory, order};
 use crate::node::context::{Context, Fault, Outcome, Rerun};
-use crate::state::refusal;
 use crate::state::scripts::limits::{LONG_LIMITS, SCHEDULER_LIMITS, client_thread_limits};
 use crate::state::scripts::pool::{Worker, grant_interpreter};
 use crate::state::scripts::{Call, Code};
@@ -33,8 +32,11 @@ const WITH_WRITES: Fault =
 pub fn run(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Outcome {
     let (flags, hints) = (call.code.flags(), call.code.hints());
     let declares_writes = !flags.compatible && !flags.no_writes;
-    if declares_writes && !flags.allow_oom && ctx.caller.server.config().eviction().is_exhausted() {
-        return Err(Fault::error(refusal::OUT_OF_MEMORY));
+    if declares_writes
+        && !flags.allow_oom
+        && let Some(text) = ctx.caller.server.growth_refusal()
+    {
+        return Err(Fault::error(text));
     }
     if declares_writes && !flags.allow_oom {
         ctx.access.set_adds_data(true);

@@ -112,6 +112,15 @@ impl Server {
     pub fn is_read_only(&self) -> bool {
         self.engine().has_source() && self.serves()
     }
+
+    /// The reply to commands that would add data, while they are refused for lack of memory.
+    #[inline]
+    pub(crate) fn growth_refusal(&self) -> Option<&'static str> {
+        if self.config().eviction().is_exhausted() {
+            return Some(refusal::OUT_OF_MEMORY);
+        }
+        self.engine().account().is_starved().then_some(refusal::STARVED)
+    }
 }
 
 /// Whether a write is refused while the store is read-only.

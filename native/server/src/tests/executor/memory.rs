@@ -278,14 +278,56 @@ fn a_subscriber_with_a_backlog_is_disconnected_before_the_process_runs_out_of_me
         feed(&store, &mut session, &command(&format!("SUBSCRIBE {channel}")));
         session
     });
-    let publish = |channel: &[u8]| send(&store, &[b"PUBLISH", channel, &vec![b'm'; MIB / 2]]);
+    let publish = |channel: &[u8], len| send(&store, &[b"PUBLISH", channel, &vec![b'm'; len]]);
     let killed = || sessions.each_ref().map(|session| session.client().is_killed());
-    assert_eq!([publish(b"behind"), publish(b"behind")], ["1", "1"]);
+    assert_eq!([publish(b"behind", MIB / 2), publish(b"behind", MIB / 2 - 1000)], ["1", "1"]);
     assert_eq!(killed(), [false, false]);
     FREE.store(9 << 20, Relaxed);
-    [&b"behind"[..], b"current"].into_iter().for_each(|channel| _ = publish(channel));
+    [&b"behind"[..], b"current"].into_iter().for_each(|channel| _ = publish(channel, 1000));
     assert_eq!(killed(), [true, false]);
     assert_eq!(sessions[0].client().mailbox().bytes(), 0);
+    publish(b"current", MIB / 2);
+    assert_eq!(killed(), [true, true]);
+}
+
+#[test]
+fn subscribers_can_share_a_long_message_between_short_ones() {
+    let store = store();
+    let mut sessions = [(); 2].map(|()| store.server.connect(local_peer(3)).expect("accepted"));
+    sessions.iter_mut().for_each(|it| _ = feed(&store, it, &command("SUBSCRIBE news")));
+    let texts = [&b"before"[..], &vec![b'm'; MIB], b"after"];
+    texts.iter().for_each(|text| _ = send(&store, &[b"PUBLISH", b"news", text]));
+    let [before, long, after] = texts.map(|text| encode(&[b"message", b"news", text]));
+    let [one, other] = sessions.each_mut().map(|session| {
+        let mut out = Vec::new();
+        let shared = store.server.share_messages(session, &mut out).expect("the long message");
+        assert!(std::mem::take(&mut out) == before && *shared == *long);
+        assert!(store.server.share_messages(session, &mut out).is_none() && out == after);
+        shared
+    });
+    assert!(Arc::ptr_eq(&one, &other));
+}
+
+#[test]
+fn writes_are_refused_while_the_container_leaves_no_room_for_the_log() {
+    static FREE: AtomicU64 = AtomicU64::new(100 << 20);
+    let mut store = open_with(SimIo::new(), |options| {
+        options.free_memory = Some(Arc::new(|| FREE.load(Relaxed)));
+        options.affordable_memory = Some(Arc::new(|_| 16 << 20));
+    });
+    let leave = |store: &Store, mib: u64| {
+        FREE.store(mib << 20, Relaxed);
+        store.server.engine().sweep_now();
+    };
+    assert_eq!(store.say("MSET a 1 b 2"), "OK");
+    leave(&store, 12);
+    let script = [&b"EVAL"[..], b"return redis.call('INCR', 'a')", b"0"];
+    for reply in [store.say("SET a 3"), store.say("ONCE id 60 INCR a"), send(&store, &script)] {
+        assert!(reply.contains("OOM the container has no memory left"), "{reply}");
+    }
+    assert_eq!([store.say("GET a"), store.say("DEL b")], ["1", "1"]);
+    leave(&store, 30);
+    assert_eq!(store.say("SET a 3"), "OK");
 }
 
 fn feed(store: &Store, session: &mut Session, input: &[u8]) -> Next {
