@@ -29,13 +29,17 @@ fn the_parts_of_a_command_share_one_limit_and_end_with_it() {
     assert_eq!((account.total(), account.refusals()), (0, 1));
 }
 
+fn finish_wait(work: &mut Work) {
+    while !work.wait() {}
+}
+
 #[test]
 fn the_caches_give_way_before_memory_is_granted() {
     let account = Account::new(BUDGET, None);
     account.note_round(BUDGET, 0, BUDGET);
     let mut work = Work::begin(&account, 0);
     assert_eq!(ask(Purpose::Replies, 20), Some(Shortage::Temporary));
-    work.wait();
+    finish_wait(&mut work);
     assert!(account.settle() > 50 * MIB);
     assert_eq!(ask(Purpose::Replies, 50), None);
 }
@@ -46,7 +50,7 @@ fn a_reservation_does_not_cover_what_a_query_has_taken_since() {
     account.note_round(BUDGET, 0, BUDGET);
     let mut work = Work::begin(&account, 0);
     assert_eq!(ask(Purpose::Replies, 40), Some(Shortage::Temporary));
-    work.wait();
+    finish_wait(&mut work);
     assert_eq!(account.bytes(Purpose::Reserved), 120 * MIB);
     account.set(Purpose::Search, 60 * MIB);
     assert_eq!(ask(Purpose::Replies, 60), None);
@@ -67,7 +71,7 @@ fn a_command_that_always_loses_its_reservation_is_refused_after_a_few_runs() {
         }
         account.set(Purpose::Search, 0);
         drop(other);
-        work.wait();
+        finish_wait(&mut work);
     }
     assert_eq!((work.shortage(), runs), (Some(Shortage::Crowded), 17));
 }
@@ -98,7 +102,7 @@ fn one_value_may_exceed_the_budget_but_not_the_container() {
         let mut work = Work::begin(&account, 0);
         note_value(300 << 20);
         if ask(Purpose::Replies, 300) == Some(Shortage::Temporary) {
-            work.wait();
+            finish_wait(&mut work);
         }
         assert_eq!(ask(Purpose::Replies, 300), expected);
     }
@@ -113,7 +117,7 @@ fn clients_that_do_not_read_stop_others_only_if_the_container_is_full() {
             let mut work = Work::begin(&account, 0);
             assert_eq!(ask(Purpose::Replies, 1), None);
             assert_eq!(ask(Purpose::Replies, 20), Some(Shortage::Temporary));
-            work.wait();
+            finish_wait(&mut work);
             assert_eq!(ask(Purpose::Replies, 20), expected);
         });
     }
@@ -136,7 +140,7 @@ fn a_reservation_gives_way_when_others_have_exhausted_the_process() {
         let mut work = Work::begin(&account, 0);
         assert_eq!(ask(Purpose::Replies, 70), Some(Shortage::Temporary));
         while ask(Purpose::Replies, 70) == Some(Shortage::Temporary) {
-            work.wait();
+            finish_wait(&mut work);
         }
         assert_eq!(work.shortage(), expected);
     }
@@ -149,7 +153,7 @@ fn a_command_that_is_alone_is_refused_before_the_process_is_killed() {
     let mut work = Work::begin(&account, 0);
     assert_eq!(ask(Purpose::Replies, 4), None);
     while ask(Purpose::Replies, 10) == Some(Shortage::Temporary) {
-        work.wait();
+        finish_wait(&mut work);
     }
     assert_eq!(work.shortage(), Some(Shortage::Crowded));
 }
@@ -307,7 +311,7 @@ fn small_commands_take_turns_before_they_use_up_the_reserve() {
             let mut work = Work::begin(account, 0);
             while let Some(shortage) = ask(Purpose::Replies, 3) {
                 assert_eq!(shortage, Shortage::Temporary);
-                work.wait();
+                finish_wait(&mut work);
             }
             allocate();
         });
@@ -344,7 +348,7 @@ fn small_work_waits_a_second_for_others_and_only_a_command_is_then_refused() {
             assert_eq!(time::since(began).as_secs(), wait.as_secs());
             let mut work = Work::begin(&account, 0);
             while ask(Purpose::Replies, 1) == Some(Shortage::Temporary) {
-                work.wait();
+                finish_wait(&mut work);
             }
             assert_eq!(work.shortage(), expected);
             assert_eq!(time::since(began).as_secs_f64().round(), 2.0 * wait.as_secs_f64());
@@ -362,10 +366,25 @@ fn the_time_in_the_queue_for_a_thread_counts_as_a_wait_for_memory() {
             work.note_queue_time(Duration::from_secs(queued_s));
             let began = time::now();
             while ask(Purpose::Replies, 20) == Some(Shortage::Temporary) {
-                work.wait();
+                finish_wait(&mut work);
             }
             assert_eq!(work.shortage(), Some(Shortage::Crowded));
             assert_eq!(time::since(began).as_secs_f64().round(), waits_s);
+        });
+    }
+}
+
+#[test]
+fn a_command_keeps_its_thread_only_while_it_waits_for_other_commands() {
+    for (holder, is_kept, waits_ms) in
+        [(Purpose::Clients, false, 50), (Purpose::Copies, true, 10_000)]
+    {
+        sim::run(1, move || {
+            let account = Account::new(BUDGET, Some(2 * BUDGET));
+            let _held = charge(&account, holder, 220);
+            let (mut work, began) = (Work::begin(&account, 0), time::now());
+            assert_eq!(ask(Purpose::Replies, 20), Some(Shortage::Temporary));
+            assert_eq!((work.wait(), time::since(began).as_millis()), (is_kept, waits_ms));
         });
     }
 }

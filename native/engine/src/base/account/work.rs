@@ -35,6 +35,8 @@ const MAX_WAIT_FOR_CLIENTS: Duration = Duration::from_secs(1);
 /// A command loses its reservation if it still waits for locks this long after its first timeout.
 /// It cannot use the memory, and others would be refused for it.
 const MAX_IDLE_RESERVATION: Duration = Duration::from_secs(1);
+/// A command that waits for clients gives its thread to the next one this long after it was queued.
+const MAX_TURN: Duration = Duration::from_millis(50);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 thread_local!(static RUNNING: RefCell<Option<State>> = const { RefCell::new(None) });
@@ -96,6 +98,8 @@ pub struct Waits {
     reserved: u64,
     /// Its first lock timeout since then.
     blocked_at: Option<Instant>,
+    /// Set while its wait is interrupted: the bytes that it wants, and its largest value.
+    interrupted: Option<(u64, u64)>,
 }
 
 /// Makes [`grant`] charge an account, until this is dropped.
@@ -136,6 +140,11 @@ impl Work {
         });
     }
 
+    /// Whether [`Work::wait`] has to continue before the next attempt.
+    pub fn is_waiting(&self) -> bool {
+        with_state(|state| state.waits.interrupted.is_some()).unwrap_or(false)
+    }
+
     /// Notes how long the command has waited for its thread. That counts toward its wait for memory.
     /// Otherwise each of many would block a thread for the full time, and delay all behind it.
     pub fn note_queue_time(&mut self, time: Duration) {
@@ -161,19 +170,19 @@ impl Work {
 
     /// Reserves memory for another attempt, when others have released enough. Then the caller must
     /// let the caches shrink. It must hold no lock.
-    pub fn wait(&mut self) {
-        with_state(|state| {
-            state.account.waits.fetch_add(1, Relaxed);
-            let queue_time = std::mem::take(&mut state.queue_time);
-            state.waits.waited += queue_time;
-            if state.wanted <= SMALL_WORK_BYTES {
-                state.waits.waited_small += queue_time;
-            }
-            state.release();
-        });
+    ///
+    /// Returns false if the command has to queue for a thread again, and then continue to wait. It
+    /// keeps its thread while other commands hold memory, because those end by themselves.
+    pub fn wait(&mut self) -> bool {
+        let mut turn = with_state(State::begin_wait).unwrap_or_default();
         while with_state(State::reserve) == Some(false) {
+            if turn >= MAX_TURN && with_state(State::interrupt_wait) == Some(true) {
+                return false;
+            }
             thread::sleep(POLL_INTERVAL);
+            turn += POLL_INTERVAL;
         }
+        true
     }
 }
 
@@ -365,6 +374,35 @@ impl State {
         let others = others.saturating_sub(SMALL_WORK_BYTES);
         let within_limit = self.own_limit().saturating_sub(others.saturating_sub(ignored));
         within_limit.min(account.ceiling().saturating_sub(others + own))
+    }
+
+    /// Frees what the command holds, and returns how long it was queued.
+    fn begin_wait(&mut self) -> Duration {
+        match self.waits.interrupted.take() {
+            Some(wanted) => (self.wanted, self.largest_value) = wanted,
+            None => _ = self.account.waits.fetch_add(1, Relaxed),
+        }
+        let queue_time = std::mem::take(&mut self.queue_time);
+        self.waits.waited += queue_time;
+        if self.wanted <= SMALL_WORK_BYTES {
+            self.waits.waited_small += queue_time;
+        }
+        self.release();
+        queue_time
+    }
+
+    /// False if the command should keep its thread.
+    fn interrupt_wait(&mut self) -> bool {
+        if self.account.work_bytes() > 0 {
+            return false;
+        }
+        // `reserve` has counted a sleep that does not take place.
+        self.waits.waited -= POLL_INTERVAL;
+        if self.wanted <= SMALL_WORK_BYTES {
+            self.waits.waited_small -= POLL_INTERVAL;
+        }
+        self.waits.interrupted = Some((self.wanted, self.largest_value));
+        true
     }
 
     /// False if the command has to wait longer.

@@ -40,19 +40,21 @@ impl Batch<'_> {
         }
         if let Some(waits) = self.session.running.memory_waits.take() {
             work.resume(*waits);
-            self.access.unpinned(|| engine.make_room());
-            self.access.publish_clock();
+            if !work.is_waiting() {
+                self.access.unpinned(|| engine.make_room());
+                self.access.publish_clock();
+            } else if !self.wait_for_memory(&mut work) {
+                self.session.running.memory_waits = work.waits().map(Box::new);
+                return (Err(Fault::Rerun(Rerun::Long)), None);
+            }
         }
         loop {
             let (outcome, control) = self.attempt(entry, args, mark);
             let is_rerun = outcome == Err(Fault::Rerun(Rerun::Long));
-            if is_rerun && work.shortage() == Some(Shortage::Temporary) {
-                self.access.unpinned(|| {
-                    work.wait();
-                    engine.make_room();
-                });
-                self.access.publish_clock();
-                self.session.running.restarted = Some(time::now());
+            if is_rerun
+                && work.shortage() == Some(Shortage::Temporary)
+                && self.wait_for_memory(&mut work)
+            {
                 continue;
             }
             if outcome == Err(Fault::Rerun(Rerun::Contended)) {
@@ -74,6 +76,15 @@ impl Batch<'_> {
             charge_client(self.server, self.session.client());
             return (outcome, control);
         }
+    }
+
+    /// False if the command has to queue for a thread again, so that others can run meanwhile.
+    fn wait_for_memory(&mut self, work: &mut Work) -> bool {
+        let engine = self.server.engine();
+        let has_ended = self.access.unpinned(|| work.wait().then(|| engine.make_room()).is_some());
+        self.access.publish_clock();
+        self.session.running.restarted = Some(time::now());
+        has_ended
     }
 
     fn attempt(

@@ -291,6 +291,26 @@ fn a_subscriber_with_a_backlog_is_disconnected_before_the_process_runs_out_of_me
 }
 
 #[test]
+fn a_command_leaves_its_worker_while_unread_replies_hold_its_memory() {
+    sim::run(1, || {
+        let store = store();
+        let account = store.server.engine().account();
+        let mut unread = Charge::new(Purpose::Clients);
+        unread.set(account, account.ceiling());
+        let mut session = store.server.connect(local_peer(3)).expect("accepted");
+        let mut input = command(&format!("MGET{}", " value".repeat(8)));
+        for _ in 0..3 {
+            let input = std::mem::take(&mut input);
+            let progress = store.server.execute(&mut session, &input, &mut Vec::new(), true);
+            assert_eq!((progress.next, account.waits()), (Next::Long, 1));
+        }
+        drop(unread);
+        assert!(proceed(&store, &mut session, b"").is_some_and(|it| text(&it).len() > 8 * MIB));
+        assert_eq!(account.refusals(), 0);
+    });
+}
+
+#[test]
 fn subscribers_can_share_a_long_message_between_short_ones() {
     let store = store();
     let mut sessions = [(); 2].map(|()| store.server.connect(local_peer(3)).expect("accepted"));
