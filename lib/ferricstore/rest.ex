@@ -27,6 +27,7 @@ defmodule FerricStore.REST do
   @heartbeat_ms 15_000
 
   @max_count 2 ** 32 - 1
+  @max_streams 256
 
   @defaults [
     store: FerricStore,
@@ -127,9 +128,13 @@ defmodule FerricStore.REST do
       request_timeout: 75_000,
       idle_timeout: 300_000,
       max_keepalive: :infinity,
-      max_concurrent_streams: 256,
+      max_concurrent_streams: @max_streams,
       # Beyond this, the messages for an HTTP/2 subscriber wait in the store, which limits them.
       max_stream_buffer_size: 64 * 1024,
+      # Out of reach, because Cowboy never resumes a stream that both limits have stopped.
+      max_connection_buffer_size: Bitwise.bsl(1, 40),
+      # Disconnecting all subscribers of a connection but one must not look like a flood of resets.
+      max_reset_stream_rate: {2 * @max_streams, 10_000},
       # Reads of up to 64 KiB each that may arrive before flow control takes effect.
       active_n: 16
     }

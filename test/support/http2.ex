@@ -7,6 +7,7 @@ defmodule FerricStore.Test.HTTP2 do
   @headers 1
   @reset 3
   @settings 4
+  @window_update 8
 
   @doc "Sends the preface on an open socket."
   def start(socket) do
@@ -29,6 +30,10 @@ defmodule FerricStore.Test.HTTP2 do
   end
 
   def cancel(socket, stream), do: send_frame(socket, @reset, 0, stream, <<8::32>>)
+
+  @doc "Lets the server send more bytes on a stream, or with 0 on the connection."
+  def open_window(socket, stream, bytes),
+    do: send_frame(socket, @window_update, 0, stream, <<bytes::32>>)
 
   @doc "The stream and the payload of the next DATA frame."
   def next_data(socket) do

@@ -28,6 +28,17 @@ defmodule FerricStore.REST.ConnectionTest do
     socket
   end
 
+  defp read_stream(socket, stream, text, seen \\ "") do
+    case HTTP2.next_data(socket) do
+      {^stream, data} ->
+        seen = seen <> data
+        if seen =~ text, do: seen, else: read_stream(socket, stream, text, seen)
+
+      _of_another_stream ->
+        read_stream(socket, stream, text, seen)
+    end
+  end
+
   test "an offer to upgrade to HTTP/2 is declined", %{port: port} do
     assert {200, ~S({"result":1}), _} = request(port, :get, "/incr/n", "", @offer)
     assert {200, ~S({"result":2}), _} = request(port, :post, "/", ~S(["INCR","n"]), @offer)
@@ -114,6 +125,21 @@ defmodule FerricStore.REST.ConnectionTest do
       received = socket |> read_until("last\n\n") |> String.replace(": heartbeat\n\n", "")
       assert received == Enum.map_join(["first", data, "last"], &"data: message,long,#{&1}\n\n")
     end
+  end
+
+  test "a stalled HTTP/2 subscription continues after a large response beside it", context do
+    context.run.(["SET", "large", String.duplicate("v", 17_000_000)])
+    socket = context.port |> connect() |> HTTP2.start()
+    HTTP2.get(socket, 1, "/subscribe/long")
+    read_stream(socket, 1, "subscribe,long,1")
+    context.run.(["PUBLISH", "long", String.duplicate("m", 500_000) <> "end"])
+    read_stream(socket, 1, String.duplicate("m", 40_000))
+
+    HTTP2.get(socket, 3, "/get/large")
+    HTTP2.get(socket, 5, "/incr/n")
+    wait_until(fn -> context.run.(~w(GET n)) == "1" end)
+    for stream <- [0, 1, 3], do: HTTP2.open_window(socket, stream, 100_000_000)
+    assert read_stream(socket, 1, "end\n\n") =~ "mmmend\n\n"
   end
 
   test "large bodies wait for the budget, and small ones do not", %{port: port, budget: budget} do
