@@ -36,6 +36,8 @@ const CHUNK_BYTES: usize = 1 << 20;
 
 const INDEX_TOO_LARGE: &str = "the index of the keys alone exceeds the memory budget, and new \
     keys may soon be refused. Raise FERRICSTORE_MAX_MEMORY or delete keys";
+const STARVED: &str = "writes are refused while the rest of the container leaves too little \
+    memory. Raise its limit, or free what other processes or a tmpfs take";
 
 impl Core {
     /// Enforces the budget for one round. `uses` holds the counts of earlier rounds, and `heap_peak`
@@ -115,6 +117,9 @@ impl Core {
         self.residency.give_way(resident + account.bytes(Purpose::Search));
         account.note_round(self.residency.memory().max(), index + open + OVERHEAD_BYTES, resident);
         account.note_room(self.residency.memory().has_given_way(), resident - index);
+        if account.is_starved() {
+            self.health.log_once().log(Level::Error, STARVED);
+        }
     }
 
     fn count_pages(&self) -> u64 {

@@ -119,7 +119,7 @@ impl Batch<'_> {
             once::admit_queued(self.server, self.session, multi, entry, args)
                 .map_err(|text| Refusal::of(entry, text))?;
         }
-        if let Some(text) = self.server.growth_refusal()
+        if let Some(text) = self.server.growth_refusal(self.session)
             && self.leads
             && self.adds_data(entry)
             && !self.is_for_other_groups(entry, args)
@@ -164,7 +164,9 @@ impl Batch<'_> {
         if entry.is(Trait::RunsTransaction) {
             return multi.entries().any(|entry| entry.has(Flag::DenyOom));
         }
+        // Redis queues nothing beyond `maxmemory`. Otherwise reads and deletions keep working.
         !entry.is(Trait::Immediate)
+            && (entry.has(Flag::DenyOom) || self.server.config().eviction().is_exhausted())
     }
 
     /// Queues a command for EXEC.

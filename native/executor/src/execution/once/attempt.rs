@@ -167,7 +167,7 @@ impl Attempt {
         adds_data: bool,
         run: impl FnOnce(&mut Context<'_, '_>) -> Outcome,
     ) -> Outcome {
-        if adds_data && let Some(text) = ctx.caller.server.growth_refusal() {
+        if adds_data && let Some(text) = ctx.caller.server.growth_refusal(ctx.caller.session) {
             return Err(Fault::error(text));
         }
         count::admit(ctx)?;

@@ -62,7 +62,11 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
             reply,
             read_only: read_only || flags.no_writes,
             is_redis_7_0: ctx.limits.redis_version() == RedisVersion::V7_0,
-            growth_refusal: ctx.caller.server.growth_refusal().filter(|_| !flags.allow_oom),
+            growth_refusal: ctx
+                .caller
+                .server
+                .growth_refusal(ctx.caller.session)
+                .filter(|_| !flags.allow_oom),
             lacks_replicas: flags.compatible && min_replicas::lacks_replicas(ctx.caller.server),
             is_undecided: !flags.allow_oom,
             ctx,

@@ -34,7 +34,7 @@ pub fn run(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Outcome {
     let declares_writes = !flags.compatible && !flags.no_writes;
     if declares_writes
         && !flags.allow_oom
-        && let Some(text) = ctx.caller.server.growth_refusal()
+        && let Some(text) = ctx.caller.server.growth_refusal(ctx.caller.session)
     {
         return Err(Fault::error(text));
     }

@@ -115,11 +115,13 @@ impl Server {
 
     /// The reply to commands that would add data, while they are refused for lack of memory.
     #[inline]
-    pub(crate) fn growth_refusal(&self) -> Option<&'static str> {
+    pub(crate) fn growth_refusal(&self, session: &Session) -> Option<&'static str> {
         if self.config().eviction().is_exhausted() {
             return Some(refusal::OUT_OF_MEMORY);
         }
-        self.engine().account().is_starved().then_some(refusal::STARVED)
+        // A replayed command has succeeded on its source, and its script may ignore errors.
+        (self.engine().account().is_starved() && !session.is_replaying())
+            .then_some(refusal::STARVED)
     }
 }
 
