@@ -18,8 +18,8 @@ ends with status 77, having tested nothing, without them.
                                                        range after a crash must take under 2 s
   scripts/check memory-limit --slow-readers 40         this many clients instead, which ask for
                                                        almost 4 MiB each while 24 MiB are free, or
-                                                       write while 12 MiB are free; and five times
-                                                       as many HTTP subscribers that do not read
+                                                       write while 12 MiB are free; and many more
+                                                       HTTP subscribers that do not read
   scripts/check memory-limit --limit 512 --threads 64  with the threads of a host of 64 cores, and
                                                        clients forced across them
 """
@@ -195,21 +195,44 @@ def test_many_small_replies_do_not_exceed_the_reserve(node, group, start, option
 
 
 @pytest.mark.only_with("slow_readers")
-@pytest.mark.parametrize("is_shared", [True, False], ids=["one-channel", "own-channels"])
-def test_http_subscribers_that_do_not_read_exhaust_no_memory(node, start, options, is_shared):
+@pytest.mark.parametrize(
+    ("is_shared", "lines", "rounds"),
+    [(True, 150_000, 1), (False, 150_000, 8), (False, 1_400_000, 1)],
+    ids=["one-channel", "own-channels", "long-messages"],
+)
+def test_http_subscribers_that_do_not_read_exhaust_no_memory(
+    node, start, options, is_shared, lines, rounds
+):
     http_port = free_port()
     node.configure(http_port=http_port)
     start()
     channels = [0 if is_shared else n for n in range(5 * options.slow_readers)]
-    subscribers = [wait_until("HTTP is served", lambda: Client(http_port)) for _ in channels]
-    for subscriber, channel in zip(subscribers, channels):
-        request = b"GET /subscribe/%d HTTP/1.1\r\nhost: localhost\r\n\r\n" % channel
-        subscriber.socket.sendall(request)
-        assert subscriber.socket.recv(12) == b"HTTP/1.1 200"
-    publisher, message = node.client(), b"a line\n" * 150_000
-    for channel in channels * (1 if is_shared else 8):
-        publisher("PUBLISH", channel, message)
+    subscribers = [subscribe_over_http(http_port, channel) for channel in channels]
+    publisher, message = node.client(), b"a line\n" * lines
+    for channel in channels * rounds:
+        [reply] = publisher.exchange([("PUBLISH", channel, message)])
+        assert reply in range(len(subscribers) + 1) or str(reply).startswith("OOM other requests")
     assert publisher("SET", "key", "value") == "OK"
+
+
+@pytest.mark.only_with("slow_readers")
+def test_the_queues_of_many_subscribers_grow_without_exhausting_memory(node, start, options):
+    http_port = free_port()
+    node.configure(http_port=http_port)
+    start()
+    subscribers = [subscribe_over_http(http_port, 0) for _ in range(24 * options.slow_readers)]
+    publisher = node.client()
+    for _ in range(100):
+        counts = publisher.pipeline([("PUBLISH", 0, "a short message")] * 100)
+        assert max(counts) <= len(subscribers)
+    assert publisher("SET", "key", "value") == "OK"
+
+
+def subscribe_over_http(port, channel):
+    client = wait_until("HTTP is served", lambda: Client(port))
+    client.socket.sendall(b"GET /subscribe/%d HTTP/1.1\r\nhost: localhost\r\n\r\n" % channel)
+    assert client.socket.recv(12) == b"HTTP/1.1 200"
+    return client
 
 
 @pytest.mark.only_with("slow_readers")

@@ -35,8 +35,9 @@ defmodule FerricStore.Embedded.Messages do
 
     * The store restarts, or a cluster's leader or the link to it fails. The process then receives
       `:ferric_resubscribed`.
-    * A burst exceeds `client-output-buffer-limit pubsub`, 32 MiB by default. The process receives
-      `:ferric_overflow`, and then `:ferric_resubscribed`.
+    * A burst exceeds `client-output-buffer-limit pubsub`, 32 MiB by default, or 16 KiB while the
+      container is out of memory. The process receives `:ferric_overflow`, and then
+      `:ferric_resubscribed`.
 
   Subscribing to a channel again has no effect. For durable messages, use a stream: see `xadd/3`.
   """

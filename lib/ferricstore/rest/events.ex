@@ -12,7 +12,9 @@ defmodule FerricStore.REST.Events do
 
   @piece_bytes 16 * 1024
   # By itself, each process would keep several hundred KiB of the pieces that it has sent.
-  @max_garbage_bytes 64 * 1024
+  @max_garbage_bytes 32 * 1024
+  # What a piece or a message takes beyond its bytes.
+  @overhead_bytes 256
 
   @enforce_keys [:request, :line_breaks]
   defstruct [:request, :line_breaks, garbage_bytes: 0]
@@ -48,7 +50,7 @@ defmodule FerricStore.REST.Events do
     do: events
 
   def collect_garbage(events) do
-    :erlang.garbage_collect(events.request.pid, async: __MODULE__)
+    :erlang.garbage_collect(events.request.pid)
     :erlang.garbage_collect()
     %{events | garbage_bytes: 0}
   end
@@ -99,5 +101,5 @@ defmodule FerricStore.REST.Events do
   end
 
   defp add_garbage(events, data),
-    do: %{events | garbage_bytes: events.garbage_bytes + IO.iodata_length(data)}
+    do: %{events | garbage_bytes: events.garbage_bytes + IO.iodata_length(data) + @overhead_bytes}
 end

@@ -136,8 +136,10 @@ impl Server {
         let (gone, mut others): (Vec<_>, Vec<_>) = clients.into_iter().partition(must_disconnect);
         if limit > 0 {
             others.retain(|client| client.peer.transport != Transport::Embedded);
+            // Unread output counts twice, or a publisher would go before those who do not read it.
+            let extra = |client: &Client| if is_exhausted { client.output_bytes() } else { 0 };
             // Other threads change the sizes, and a sort may panic if its keys change.
-            others.sort_by_cached_key(|client| client.memory());
+            others.sort_by_cached_key(|client| client.memory() + extra(client));
         }
         let mut total: usize = others.iter().map(|client| client.memory()).sum();
         let mut evicted = Vec::new();

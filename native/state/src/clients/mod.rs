@@ -31,8 +31,9 @@ use output_limits::OutputLimit;
 
 pub use access::Credential;
 
-/// The free memory is measured whenever a longer backlog of messages has grown by this much.
-const MIN_WATCHED_BACKLOG_BYTES: usize = 256 << 10;
+/// The free memory is checked whenever a backlog of messages grows by this much. Thousands of
+/// subscribers may each have as much.
+const MIN_WATCHED_BACKLOG_BYTES: usize = 16 << 10;
 
 /// The name of `import`'s connections, whose writes evict nothing for a search index. A name reaches
 /// the leader through followers of every release.
@@ -296,6 +297,11 @@ impl Client {
         }
         match self.mailbox.put(message, hold, limit, now_ms) {
             PutOutcome::Accepted => {}
+            PutOutcome::Doubled(bytes) => {
+                if self.is_out_of_memory(0, bytes) {
+                    self.drop_backlog(backlog + more);
+                }
+            }
             PutOutcome::Held => {
                 hold.into_iter().for_each(|hold| hold.register(Arc::clone(self) as _))
             }

@@ -21,9 +21,12 @@ const OVERHEAD_BYTES: usize = size_of::<Arc<[u8]>>();
 const CHUNK_BYTES: usize = 16 << 10;
 /// A chunk without spare capacity grows by this multiple of its length.
 const GROWTH_FACTOR: usize = 7;
-
-/// A client that shares long messages copies those below this length, and about as much at a time.
+/// An empty queue keeps the capacity for this many chunks.
+const MAX_KEPT_CHUNKS: usize = 512;
+/// A client that shares long messages copies those below this length.
 const MIN_LONG_BYTES: usize = 16 << 10;
+/// It takes about this much of them at a time, because short messages are far larger as terms.
+const MAX_SHORT_BATCH_BYTES: usize = 4 << 10;
 
 /// An event for a client's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -146,6 +149,9 @@ impl Message for Arc<[u8]> {
 #[derive(PartialEq, Eq)]
 pub enum PutOutcome {
     Accepted,
+    /// Accepted, and the queue has doubled to this many bytes. Those of all subscribers of a channel
+    /// can do so for the same message.
+    Doubled(usize),
     /// The message is held back, and the client has to [register](Hold::register).
     Held,
     /// The client has too many pending messages. They are dropped, and so are all later ones.
@@ -220,13 +226,20 @@ impl Mailbox {
             let must_register = state.held.push(message.share(), hold);
             return if must_register { PutOutcome::Held } else { PutOutcome::Accepted };
         }
+        let capacity = state.chunks.capacity();
         state.push(message);
+        let outcome = match state.chunks.capacity() {
+            new if new > capacity.max(MAX_KEPT_CHUNKS) => {
+                PutOutcome::Doubled(new * size_of::<Chunk>())
+            }
+            _ => PutOutcome::Accepted,
+        };
         let notification = !std::mem::replace(&mut state.is_notified, true);
         drop(state);
         if notification {
             self.notify(MailEvent::Arrived);
         }
-        PutOutcome::Accepted
+        outcome
     }
 
     /// Lets the client's own call take the messages that are committed.
@@ -293,7 +306,7 @@ impl Mailbox {
 
     /// [`Mailbox::take`] of a few messages, which stops before a long one.
     pub fn take_short(&self, reply: &mut Encoder) -> bool {
-        let (chunks, all) = self.pop(MIN_LONG_BYTES, |chunk| !chunk.is_long());
+        let (chunks, all) = self.pop(MAX_SHORT_BATCH_BYTES, |chunk| !chunk.is_long());
         chunks.iter().for_each(|chunk| chunk.write(reply));
         all
     }
@@ -321,6 +334,9 @@ impl Mailbox {
         state.len -= taken.iter().map(Chunk::len).sum::<usize>();
         self.bytes.store(self.bytes().saturating_sub(size), Ordering::Release);
         let all = state.chunks.is_empty();
+        if all && state.chunks.capacity() > MAX_KEPT_CHUNKS {
+            state.chunks = VecDeque::new();
+        }
         // A caller that takes only some messages calls again without a notification.
         state.is_notified &= !all;
         (taken, all)

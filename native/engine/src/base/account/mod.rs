@@ -366,11 +366,12 @@ impl Charge {
     }
 
     /// Notes `bytes` that its owner has got, but that are shared with others and so not charged.
-    /// Returns whether the process is about to run out of memory.
+    /// Returns whether the process is about to run out of memory, or would by receiving and encoding
+    /// as much again.
     pub fn note_shared(&self, bytes: u64) -> bool {
         self.held.as_ref().is_some_and(|(account, _)| {
             account.note_uncharged(bytes);
-            account.pressure(0) == Pressure::Exhausted
+            account.pressure(2 * bytes) == Pressure::Exhausted
         })
     }
 

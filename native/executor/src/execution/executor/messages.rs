@@ -17,9 +17,14 @@ impl Server {
         session.shares_messages = true;
         self.execute(session, &[], out, false);
         session.shares_messages = false;
-        let message = session.client().mailbox().take_long()?;
-        self.stats().batch(steady_ms(), 0, 0, message.len());
-        Some(message)
+        let client = session.client();
+        let message = client.mailbox().take_long();
+        if session.origin.is_http() {
+            // It is unsent until the next call. Together, its subscribers are charged for it once.
+            let share = message.as_ref().map_or(0, |it| it.len() / Arc::strong_count(it));
+            self.note_buffers(client, 0, share);
+        }
+        message.inspect(|it| self.stats().batch(steady_ms(), 0, 0, it.len()))
     }
 
     /// Writes about [`MAX_REPLY_BYTES`] bytes of a client's pending messages to `out`, without the

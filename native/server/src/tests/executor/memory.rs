@@ -269,7 +269,7 @@ fn unread_replies_end_their_connections_before_the_process_runs_out_of_memory() 
 
 #[test]
 fn a_subscriber_with_a_backlog_is_disconnected_before_the_process_runs_out_of_memory() {
-    static FREE: AtomicU64 = AtomicU64::new(11 << 20);
+    static FREE: AtomicU64 = AtomicU64::new(12 << 20);
     let store = open_with(SimIo::new(), |options| {
         options.free_memory = Some(Arc::new(|| FREE.load(Relaxed)));
     });
@@ -286,7 +286,8 @@ fn a_subscriber_with_a_backlog_is_disconnected_before_the_process_runs_out_of_me
     [&b"behind"[..], b"current"].into_iter().for_each(|channel| _ = publish(channel, 1000));
     assert_eq!(killed(), [true, false]);
     assert_eq!(sessions[0].client().mailbox().bytes(), 0);
-    publish(b"current", MIB / 2);
+    FREE.store(12 << 20, Relaxed);
+    publish(b"current", 2 * MIB);
     assert_eq!(killed(), [true, true]);
 }
 
@@ -345,7 +346,12 @@ fn writes_are_refused_while_the_container_leaves_no_room_for_the_log() {
     for reply in [store.say("SET a 3"), store.say("ONCE id 60 INCR a"), send(&store, &script)] {
         assert!(reply.contains("OOM the container has no memory left"), "{reply}");
     }
-    assert_eq!([store.say("GET a"), store.say("DEL b")], ["1", "1"]);
+    assert_eq!(store.say("GET a"), "1");
+    store.write("MULTI; GET a; DEL b; EXEC");
+    assert_eq!(store.say("EXISTS b"), "0");
+    store.write("FERRICSTORE.REPLAY ON; SET b 5");
+    assert_eq!(store.say("EVAL return(redis.pcall('INCR','b')) 0"), "6");
+    store.write("FERRICSTORE.REPLAY OFF");
     leave(&store, 30);
     assert_eq!(store.say("SET a 3"), "OK");
 }
