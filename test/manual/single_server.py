@@ -87,6 +87,13 @@ def troubleshooting(network: Network, pages: dict[str, Page]) -> None:
     shell.start(doctor)
     status, report = shell.wait()
     assert status in (0, 1) and "running server" in report, report
+    pid, trace = pages["troubleshooting"].section("Get a stack trace")
+    trace.text = trace.text.replace("PID", shell.run(pid))
+    shell.run(trace, "grep -q ferric_engine stacks.txt")
+    [write_report] = pages["troubleshooting"].section("Report a bug")
+    shell.start(write_report)
+    assert shell.wait()[0] in (0, 1)
+    shell.run("grep -q connected_clients report.txt", "rm stacks.txt report.txt")
     [doctor] = pages["hardware"].section("Finding the limit")
     shell.start(doctor)
     _, report = shell.wait()
