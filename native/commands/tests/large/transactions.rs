@@ -35,6 +35,8 @@ fn repeat(store: &mut Store, command: &str, count: usize) {
 /// Checks that `commands` allocate about as much if `build` is given 40 as if it is given 1.
 fn assert_flat(commands: &str, build: impl Fn(&mut Store, usize)) {
     let _shared = meter::shared();
+    // The hash seed decides how full the nodes are that a change copies, and is random otherwise.
+    ferric_values::seed::derive_from(1);
     let [small, large] = [1, 40].map(|scale| {
         let mut store = Store::new();
         build(&mut store, scale);
