@@ -220,6 +220,9 @@ fn interpret(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Faul
     }
     if let Some(started) = started {
         code.hints().long.store(time::since(started) > short.time, Relaxed);
+    } else if matches!(end, End::Stopped(Stop::Long)) {
+        // Otherwise the worker would begin with another short run.
+        code.hints().long.store(true, Relaxed);
     }
     if matches!(end, End::Done | End::Failed(_)) {
         super::host::write_log(log);
