@@ -265,6 +265,8 @@ impl Encoder {
         if self.buf.len() + replies.len() > self.limit && self.overflows(replies.len(), 0) {
             return;
         }
+        let len = self.buf.len() + replies.len();
+        pool::grow(&mut self.buf, len);
         self.buf.extend_from_slice(replies);
     }
 

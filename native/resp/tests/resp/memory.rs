@@ -1,7 +1,7 @@
 //! Memory is reserved for bytes that have arrived, never for lengths that are announced. Measured
 //! with an allocator that counts what this thread holds.
 
-use ferric_resp::{Decoder, Limits, Step, Value};
+use ferric_resp::{Decoder, Encoder, Limits, Protocol, Step, Value, pool};
 use proptest::prelude::*;
 
 /// Returns the peak memory that `run` held, in bytes.
@@ -98,4 +98,15 @@ fn a_large_command_leaves_no_large_buffers() {
         assert_eq!(decoder.buffered(), 0);
         assert!(decoder.allocated() <= 3 * 64 * 1024, "keeps {} bytes", decoder.allocated());
     }
+}
+
+#[test]
+fn copies_of_a_long_message_reuse_one_buffer() {
+    let message = vec![b'm'; 300_000];
+    let send = |_| {
+        let mut reply = Encoder::new(Protocol::Resp2);
+        reply.raw(&message);
+        pool::recycle(reply.into_inner());
+    };
+    assert!(peak(|| (0..20).for_each(send)) < 2 * message.len() as u64);
 }
