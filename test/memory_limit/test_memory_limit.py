@@ -19,14 +19,16 @@ ends with status 77, having tested nothing, without them.
   scripts/check memory-limit --slow-readers 40         this many clients instead, which ask for
                                                        almost 4 MiB each while 24 MiB are free, or
                                                        write while 12 MiB are free; and many more
-                                                       HTTP subscribers that do not read
+                                                       subscribers that do not read
   scripts/check memory-limit --limit 512 --threads 64  with the threads of a host of 64 cores, and
                                                        clients forced across them
 """
 
 import random
 import re
+import resource
 import select
+import socket
 import sys
 from contextlib import suppress
 from pathlib import Path
@@ -217,15 +219,36 @@ def test_http_subscribers_that_do_not_read_exhaust_no_memory(
 
 @pytest.mark.only_with("slow_readers")
 def test_the_queues_of_many_subscribers_grow_without_exhausting_memory(node, start, options):
+    _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))
     http_port = free_port()
     node.configure(http_port=http_port)
     start()
-    subscribers = [subscribe_over_http(http_port, 0) for _ in range(24 * options.slow_readers)]
+    subscribers = [subscribe_over_http(http_port, 0) for _ in range(48 * options.slow_readers)]
     publisher = node.client()
     for _ in range(100):
         counts = publisher.pipeline([("PUBLISH", 0, "a short message")] * 100)
         assert max(counts) <= len(subscribers)
     assert publisher("SET", "key", "value") == "OK"
+
+
+@pytest.mark.only_with("slow_readers")
+@pytest.mark.parametrize("length", [300_000, 500_000, 1_000_000])
+def test_one_long_message_to_many_subscribers_exhausts_no_memory(
+    node, group, start, options, length
+):
+    start()
+    publisher = node.client()
+    subscribers = [Client(node.port) for _ in range(12 * options.slow_readers)]
+    assert all(it("SUBSCRIBE", "news") == ["subscribe", "news", 1] for it in subscribers)
+    group.limit.write_text(str(group.unreclaimable() + group.kernel_bytes() + (34 << 20)))
+    wait_until("the budget has followed", lambda: budget_bytes(publisher) <= 48 << 20)
+    assert publisher("PUBLISH", "news", "m" * length) == len(subscribers)
+    # No client reads before the server has begun to send to all of them.
+    for subscriber in subscribers:
+        with suppress(ConnectionError):
+            subscriber.socket.recv(1, socket.MSG_PEEK)
+    assert publisher("PING") == "PONG"
 
 
 def subscribe_over_http(port, channel):

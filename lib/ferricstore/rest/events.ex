@@ -6,6 +6,7 @@ defmodule FerricStore.REST.Events do
   message on one line. With GET, which `EventSource` uses, a message keeps its lines.
 
   A long message is sent in pieces, so that a subscriber's memory does not depend on its length.
+  Short ones share a piece.
   """
 
   alias FerricStore.Native
@@ -14,7 +15,7 @@ defmodule FerricStore.REST.Events do
   # By itself, each process would keep several hundred KiB of the pieces that it has sent.
   @max_garbage_bytes 32 * 1024
   # What a piece or a message takes beyond its bytes.
-  @overhead_bytes 256
+  @overhead_bytes 512
 
   @enforce_keys [:request, :line_breaks]
   defstruct [:request, :line_breaks, garbage_bytes: 0]
@@ -30,28 +31,33 @@ defmodule FerricStore.REST.Events do
   def new(request),
     do: %__MODULE__{request: request, line_breaks: :binary.compile_pattern(["\r", "\n"])}
 
-  @doc "Sends the parts of a message as one event. Waits while the client does not read."
-  @spec write(t(), [binary(), ...]) :: t()
-  def write(events, parts) do
+  @doc "Sends the parts of each message as one event. Waits while the client does not read."
+  @spec write(t(), [[binary(), ...], ...]) :: t()
+  def write(events, messages) do
+    {events, piece} = Enum.reduce(messages, {events, ""}, &append_event/2)
+
+    # The messages are freed first, because all subscribers of a channel may wait at once.
+    events |> collect_garbage() |> send_piece(piece)
+  end
+
+  defp append_event(parts, {events, piece}) do
     {events, piece} =
       parts
       |> Enum.intersperse(",")
-      |> Enum.reduce({events, "data: "}, fn text, {events, piece} ->
+      |> Enum.reduce({events, piece <> "data: "}, fn text, {events, piece} ->
         append(events, piece, text, style(events, text))
       end)
 
-    # The message itself is garbage now.
-    events |> send_piece(piece <> "\n\n") |> add_garbage(parts)
+    {add_garbage(events, parts), piece <> "\n\n"}
   end
 
-  @doc "Frees what has been sent if that is much, also in the process of the connection."
-  @spec collect_garbage(t()) :: t()
-  def collect_garbage(%{garbage_bytes: bytes} = events) when bytes < @max_garbage_bytes,
+  # Frees what has been sent if that is much, also in the process of the connection.
+  defp collect_garbage(%{garbage_bytes: bytes} = events) when bytes < @max_garbage_bytes,
     do: events
 
-  def collect_garbage(events) do
-    :erlang.garbage_collect(events.request.pid)
+  defp collect_garbage(events) do
     :erlang.garbage_collect()
+    :erlang.garbage_collect(events.request.pid)
     %{events | garbage_bytes: 0}
   end
 

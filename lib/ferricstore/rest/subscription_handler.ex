@@ -33,7 +33,7 @@ defmodule FerricStore.REST.SubscriptionHandler do
 
       request = :cowboy_req.stream_reply(200, headers, request)
       confirmation = [String.downcase(command), channel, Integer.to_string(count)]
-      events = request |> Events.new() |> Events.write(confirmation)
+      events = request |> Events.new() |> Events.write([confirmation])
       Process.send_after(self(), :heartbeat, heartbeat_ms)
       {:cowboy_loop, request, %{session: session, events: events, heartbeat_ms: heartbeat_ms}}
     else
@@ -59,14 +59,8 @@ defmodule FerricStore.REST.SubscriptionHandler do
 
   defp forward(events, session) do
     case Native.messages(session) do
-      [] ->
-        events
-
-      messages ->
-        messages
-        |> Enum.reduce(events, &Events.write(&2, &1))
-        |> Events.collect_garbage()
-        |> forward(session)
+      [] -> events
+      messages -> events |> Events.write(messages) |> forward(session)
     end
   end
 end

@@ -34,10 +34,11 @@ impl ByteQueue {
         }
     }
 
-    /// Appends `buffer[start..]`. A large buffer is taken instead of copied.
+    /// Appends `buffer[start..]`. A large buffer is taken instead of copied, unless most of it would
+    /// be memory that [`ByteQueue::len`] does not report.
     pub(crate) fn push_from(&mut self, buffer: &mut Vec<u8>, start: usize) {
         let len = buffer.len() - start;
-        if len <= CHUNK_BYTES || (start > 0 && !self.is_empty()) {
+        if len <= CHUNK_BYTES.max(start) || (start > 0 && !self.is_empty()) {
             return self.push(&buffer[start..]);
         }
         self.offset += start;
@@ -114,5 +115,12 @@ mod tests {
             queue.consume(count);
         }
         assert!(taken == bytes && queue.pop().is_none());
+    }
+
+    #[test]
+    fn the_short_rest_of_a_long_buffer_is_copied() {
+        let mut queue = ByteQueue::default();
+        queue.push_from(&mut vec![0; 16 * CHUNK_BYTES], 14 * CHUNK_BYTES);
+        assert_eq!((queue.len(), queue.chunks[0].capacity()), (2 * CHUNK_BYTES, 2 * CHUNK_BYTES));
     }
 }

@@ -20,6 +20,10 @@ const MIN_OUTPUT_ALLOWANCE: usize = 64 << 10;
 /// A client's charge is updated at once if it is wrong by this much, and otherwise every second.
 pub const CHARGE_STEP_BYTES: usize = 256 << 10;
 
+/// The same while its socket is full, and when the charge falls. One message can fill the sockets of
+/// all subscribers at once.
+pub(crate) const UNSENT_STEP_BYTES: usize = 16 << 10;
+
 /// The bytes with which a client counts in the memory account.
 fn bytes_of(client: &Client) -> u64 {
     let sent = client.reply_bytes.load(Relaxed).saturating_sub(client.unsent.load(Relaxed));
@@ -64,7 +68,9 @@ pub fn charge_client(server: &Server, client: &Client) -> bool {
     let bytes = bytes_of(client);
     let mut charge = client.charge.lock();
     let before = charge.bytes();
-    if before.abs_diff(bytes) >= CHARGE_STEP_BYTES as u64 {
+    let is_precise = client.unsent.load(Relaxed) > 0 || bytes < before;
+    let step = if is_precise { UNSENT_STEP_BYTES } else { CHARGE_STEP_BYTES };
+    if before.abs_diff(bytes) >= step as u64 {
         charge.set(server.engine().account(), bytes);
     }
     charge.bytes() > before

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use ferric_engine::account::Purpose;
 
 use crate::base::control::Control;
-use crate::node::buffers::{CHARGE_STEP_BYTES, charge_all};
+use crate::node::buffers::{UNSENT_STEP_BYTES, charge_all};
 use crate::node::release::misses_refusals;
 use crate::node::server::Server;
 use crate::state::clients::streaming::STALLED;
@@ -52,13 +52,13 @@ impl Server {
     /// keep that memory for ever. It alone is not enough, because it is closed only later.
     #[cold]
     pub(crate) fn shed_unread_replies(&self, grown: &Client) -> bool {
-        let is_large = grown.unsent.load(Relaxed) >= CHARGE_STEP_BYTES;
+        let is_large = grown.unsent.load(Relaxed) >= UNSENT_STEP_BYTES;
         if !is_large || !self.engine().account().stops_small_work(0, grown.memory() as u64) {
             return false;
         }
         let unread = |client: &Client| client.unsent.load(Relaxed);
         let is_candidate =
-            |client: &Client| unread(client) >= CHARGE_STEP_BYTES && !client.no_evict.load(Relaxed);
+            |client: &Client| unread(client) >= UNSENT_STEP_BYTES && !client.no_evict.load(Relaxed);
         let clients = self.clients().list();
         let others =
             clients.iter().map(|it| &**it).filter(|it| it.id != grown.id && is_candidate(it));

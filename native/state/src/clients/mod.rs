@@ -34,6 +34,9 @@ pub use access::Credential;
 /// The free memory is checked whenever a backlog of messages grows by this much. Thousands of
 /// subscribers may each have as much.
 const MIN_WATCHED_BACKLOG_BYTES: usize = 16 << 10;
+/// The distance between the checks of consecutive clients: the golden section of that step, which
+/// spreads them evenly. Otherwise all subscribers of a channel would grow a whole step unchecked.
+const CHECK_OFFSET_BYTES: usize = 10_125;
 
 /// The name of `import`'s connections, whose writes evict nothing for a search index. A name reaches
 /// the leader through followers of every release.
@@ -313,7 +316,8 @@ impl Client {
     /// are shared among subscribers, so only a measurement can tell.
     #[cold]
     fn is_out_of_memory(&self, backlog: usize, more: usize) -> bool {
-        let steps = (backlog % MIN_WATCHED_BACKLOG_BYTES + more) / MIN_WATCHED_BACKLOG_BYTES;
+        let position = backlog.wrapping_add((self.id as usize).wrapping_mul(CHECK_OFFSET_BYTES));
+        let steps = (position % MIN_WATCHED_BACKLOG_BYTES + more) / MIN_WATCHED_BACKLOG_BYTES;
         steps > 0 && self.charge.lock().note_shared((steps * MIN_WATCHED_BACKLOG_BYTES) as u64)
     }
 

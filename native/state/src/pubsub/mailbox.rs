@@ -26,7 +26,7 @@ const MAX_KEPT_CHUNKS: usize = 512;
 /// A client that shares long messages copies those below this length.
 const MIN_LONG_BYTES: usize = 16 << 10;
 /// It takes about this much of them at a time, because short messages are far larger as terms.
-const MAX_SHORT_BATCH_BYTES: usize = 4 << 10;
+const MAX_SHORT_BATCH_BYTES: usize = 1 << 10;
 
 /// An event for a client's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

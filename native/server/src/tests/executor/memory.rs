@@ -268,6 +268,25 @@ fn unread_replies_end_their_connections_before_the_process_runs_out_of_memory() 
 }
 
 #[test]
+fn short_unread_replies_of_many_clients_count_at_once() {
+    const UNSENT: usize = 100_000;
+    static FREE: AtomicU64 = AtomicU64::new(11 << 20);
+    let store = open_with(SimIo::new(), |options| {
+        options.free_memory = Some(Arc::new(|| FREE.load(Relaxed)));
+    });
+    let [last, sessions @ ..] =
+        [(); 60].map(|()| store.server.connect(local_peer(3)).expect("accepted"));
+    let must_close = |it: &Session, unsent| store.server.note_buffers(it.client(), 0, unsent);
+    let charged = || store.server.engine().account().bytes(Purpose::Clients) as usize;
+    assert!(!sessions.iter().any(|it| must_close(it, UNSENT)));
+    assert!(charged() >= sessions.len() * UNSENT);
+    FREE.store(9 << 20, Relaxed);
+    assert!(must_close(&last, UNSENT));
+    sessions.iter().for_each(|it| _ = must_close(it, 0));
+    assert!(charged() < 5 * UNSENT);
+}
+
+#[test]
 fn a_subscriber_with_a_backlog_is_disconnected_before_the_process_runs_out_of_memory() {
     static FREE: AtomicU64 = AtomicU64::new(12 << 20);
     let store = open_with(SimIo::new(), |options| {
@@ -283,12 +302,29 @@ fn a_subscriber_with_a_backlog_is_disconnected_before_the_process_runs_out_of_me
     assert_eq!([publish(b"behind", MIB / 2), publish(b"behind", MIB / 2 - 1000)], ["1", "1"]);
     assert_eq!(killed(), [false, false]);
     FREE.store(9 << 20, Relaxed);
-    [&b"behind"[..], b"current"].into_iter().for_each(|channel| _ = publish(channel, 1000));
+    (0..16).for_each(|_| _ = publish(b"behind", 1000));
+    publish(b"current", 1000);
     assert_eq!(killed(), [true, false]);
     assert_eq!(sessions[0].client().mailbox().bytes(), 0);
     FREE.store(12 << 20, Relaxed);
     publish(b"current", 2 * MIB);
     assert_eq!(killed(), [true, true]);
+}
+
+#[test]
+fn the_subscribers_of_one_channel_take_turns_in_checking_the_free_memory() {
+    static FREE: AtomicU64 = AtomicU64::new(12 << 20);
+    let store = open_with(SimIo::new(), |options| {
+        options.free_memory = Some(Arc::new(|| FREE.load(Relaxed)));
+    });
+    let mut sessions = [(); 40].map(|()| store.server.connect(local_peer(3)).expect("accepted"));
+    sessions.iter_mut().for_each(|it| _ = feed(&store, it, &command("SUBSCRIBE news")));
+    let publish = |len| send(&store, &[b"PUBLISH", b"news", &vec![b'm'; len]]);
+    assert_eq!(publish(16 << 10), "40");
+    FREE.store(9 << 20, Relaxed);
+    publish(4 << 10);
+    let killed = sessions.iter().filter(|it| it.client().is_killed()).count();
+    assert!((8..=12).contains(&killed), "{killed}");
 }
 
 #[test]
