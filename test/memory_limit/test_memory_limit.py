@@ -218,7 +218,10 @@ def test_http_subscribers_that_do_not_read_exhaust_no_memory(
 
 
 @pytest.mark.only_with("slow_readers")
-def test_the_queues_of_many_subscribers_grow_without_exhausting_memory(node, start, options):
+@pytest.mark.parametrize(("length", "count"), [(15, 100), (15_000, 1)], ids=["short", "copied"])
+def test_the_queues_of_many_subscribers_grow_without_exhausting_memory(
+    node, start, options, length, count
+):
     _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))
     http_port = free_port()
@@ -227,7 +230,7 @@ def test_the_queues_of_many_subscribers_grow_without_exhausting_memory(node, sta
     subscribers = [subscribe_over_http(http_port, 0) for _ in range(48 * options.slow_readers)]
     publisher = node.client()
     for _ in range(100):
-        counts = publisher.pipeline([("PUBLISH", 0, "a short message")] * 100)
+        counts = publisher.pipeline([("PUBLISH", 0, "m" * length)] * count)
         assert max(counts) <= len(subscribers)
     assert publisher("SET", "key", "value") == "OK"
 

@@ -13,7 +13,7 @@ defmodule FerricStore.REST.Events do
 
   @piece_bytes 16 * 1024
   # By itself, each process would keep several hundred KiB of the pieces that it has sent.
-  @max_garbage_bytes 32 * 1024
+  @max_garbage_bytes 8 * 1024
   # What a piece or a message takes beyond its bytes.
   @overhead_bytes 512
 
@@ -37,7 +37,7 @@ defmodule FerricStore.REST.Events do
     {events, piece} = Enum.reduce(messages, {events, ""}, &append_event/2)
 
     # The messages are freed first, because all subscribers of a channel may wait at once.
-    events |> collect_garbage() |> send_piece(piece)
+    events |> collect_garbage() |> send_piece(piece) |> collect_garbage()
   end
 
   defp append_event(parts, {events, piece}) do

@@ -30,12 +30,18 @@ impl ByteQueue {
         match self.chunks.back_mut() {
             _ if bytes.is_empty() => {}
             Some(last) if last.len() + bytes.len() <= CHUNK_BYTES => last.extend_from_slice(bytes),
-            _ => self.chunks.push_back(bytes.to_vec()),
+            _ => {
+                // It ends in the pool, which would otherwise fill with chunks that nothing reuses.
+                let mut chunk = Vec::new();
+                pool::grow(&mut chunk, bytes.len());
+                chunk.extend_from_slice(bytes);
+                self.chunks.push_back(chunk);
+            }
         }
     }
 
-    /// Appends `buffer[start..]`. A large buffer is taken instead of copied, unless most of it would
-    /// be memory that [`ByteQueue::len`] does not report.
+    /// Appends `buffer[start..]`. A large buffer is taken instead of copied, unless most of its
+    /// bytes would stay in memory without counting in [`ByteQueue::len`].
     pub(crate) fn push_from(&mut self, buffer: &mut Vec<u8>, start: usize) {
         let len = buffer.len() - start;
         if len <= CHUNK_BYTES.max(start) || (start > 0 && !self.is_empty()) {
@@ -122,5 +128,15 @@ mod tests {
         let mut queue = ByteQueue::default();
         queue.push_from(&mut vec![0; 16 * CHUNK_BYTES], 14 * CHUNK_BYTES);
         assert_eq!((queue.len(), queue.chunks[0].capacity()), (2 * CHUNK_BYTES, 2 * CHUNK_BYTES));
+    }
+
+    #[test]
+    fn long_copies_reuse_one_chunk() {
+        let (mut queue, bytes) = (ByteQueue::default(), vec![0; 2 * CHUNK_BYTES]);
+        for _ in 0..3 {
+            queue.push(&bytes);
+            queue.consume(bytes.len());
+        }
+        assert_eq!(pool::bytes(), bytes.len());
     }
 }
