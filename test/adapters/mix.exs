@@ -55,7 +55,7 @@ defmodule AdapterCheck.MixProject do
   defp libraries("current") do
     [
       nebulex("~> 3.0", tag: "v3.0.4"),
-      {:hammer, "~> 7.3"},
+      {:hammer, "~> 7.6"},
       {:phoenix_pubsub, "~> 2.2"},
       {:plug, "~> 1.19"},
       {:telemetry, "~> 1.0"},

@@ -26,7 +26,7 @@ cond do
       | Algorithm | Functions | Stored per key |
       |---|---|---|
       | `:fix_window` (default) | `hit`, `inc`, `set`, `get`, `expires_at` | A counter |
-      | `:sliding_window` | `hit`, `get` | Every hit in the window, allowed or denied |
+      | `:sliding_window` | `hit`, `get` | Every allowed hit in the window |
       | `:token_bucket`, `:leaky_bucket` | `hit`, `get` | A level. Needs scripting |
 
       A limiter needs no process. Add it to a supervision tree only to set `:key_older_than`, the

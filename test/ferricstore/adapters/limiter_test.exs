@@ -39,10 +39,34 @@ defmodule FerricStore.Adapters.LimiterTest do
     end
 
     assert hits.(:token_bucket) ==
-             [allow: 1, allow: 0, deny: 1000, allow: 0, deny: 1000, deny: 1000, allow: 1]
+             [allow: 1, allow: 0, deny: 1000, allow: 0, deny: 2000, deny: 1000, allow: 1]
 
     assert hits.(:leaky_bucket) ==
-             [allow: 1, allow: 2, deny: 1000, allow: 2, deny: 1000, deny: 1000, allow: 1]
+             [allow: 1, allow: 2, deny: 1000, allow: 2, deny: 2000, deny: 1000, allow: 1]
+  end
+
+  test "denied hits do not keep a sliding window full", %{limiter: limiter} do
+    hit = &Limiter.sliding_hit(limiter, @now + &1 * @second, "ada", 10_000, 1)
+    assert Enum.map([0, 6, 12], hit) == [allow: 1, deny: 4_000, allow: 1]
+  end
+
+  test "a token bucket refills within a second, and adds up fractions", %{limiter: limiter} do
+    hit = &Limiter.bucket_hit(limiter, @now + &1 * 1000, :token_bucket, "ada", {10, 2, &2}, @day)
+
+    assert [hit.(0, 2), hit.(50, 1), hit.(150, 1), hit.(200, 1)] ==
+             [allow: 0, deny: 100, allow: 0, allow: 0]
+  end
+
+  test "a costly hit does not overfill a leaky bucket", %{limiter: limiter} do
+    hit = &Limiter.bucket_hit(limiter, @now, :leaky_bucket, "ada", {&1, 5, 3}, @day)
+    assert Enum.map([1, 0.5, 0], hit) == [allow: 3, deny: 2_000, deny: 1_000]
+  end
+
+  test "a bucket of an earlier release keeps its level", %{limiter: limiter} do
+    fields = ["level", 0, "second", div(@now, @second)]
+    FerricStore.command!(["HSET", "hammer:Shop.Limit:token_bucket:ada" | fields], limiter.target)
+    hit = &Limiter.bucket_hit(limiter, @now + &1 * @second, :token_bucket, "ada", {1, 5, 1}, @day)
+    assert Enum.map([0, 2], hit) == [deny: 1_000, allow: 1]
   end
 
   test "a term and its inspected text are different keys", %{limiter: limiter} do

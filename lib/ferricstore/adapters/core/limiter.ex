@@ -14,31 +14,37 @@ defmodule FerricStore.Adapters.Limiter do
   # its window has ended must still find the earlier hits.
   @linger 1_000
 
-  # Buckets change once a second, so that is how long a denied caller should wait.
-  @bucket_retry 1_000
-
+  # A leaky bucket changes once a second. A token bucket keeps the time of its last token, so that
+  # fractions of the next one add up. Earlier releases read and write only the field `second`.
   @bucket """
-  local second, rate = tonumber(ARGV[2]), tonumber(ARGV[3])
+  local now, rate = tonumber(ARGV[2]), tonumber(ARGV[3])
   local capacity, cost = tonumber(ARGV[4]), tonumber(ARGV[5])
-  local stored = redis.call('HMGET', KEYS[1], 'level', 'second')
-  local level, last = tonumber(stored[1]), tonumber(stored[2]) or second
-  second = math.max(second, last)
-  local recovered = math.floor((second - last) * rate)
-  local allowed
+  local stored = redis.call('HMGET', KEYS[1], 'level', 'second', 'millisecond')
+  local level = tonumber(stored[1])
+  local last = level and math.max(stored[2] * 1000, tonumber(stored[3]) or 0) or now
+  local missing, wait
   if ARGV[1] == 'token_bucket' then
-    level = math.min(capacity, (level or capacity) + recovered)
-    allowed = level >= cost
-    if allowed then level = level - cost end
+    local refilled = math.floor(math.max(now - last, 0) * rate / 1000)
+    level = math.min(capacity, (level or capacity) + refilled)
+    missing = cost - level
+    wait = math.max(math.ceil(last - now), 0) + math.ceil(missing * 1000 / rate)
+    if refilled > 0 then last = level == capacity and now or last + refilled * 1000 / rate end
+    if missing <= 0 then level = level - cost end
   else
-    level = math.max(0, (level or 0) - recovered)
-    allowed = level < capacity
-    if allowed then level = level + cost end
+    local second = math.floor(math.max(now, last) / 1000)
+    level = math.max(0, (level or 0) - math.floor((second - math.floor(last / 1000)) * rate))
+    missing = level + cost - capacity
+    wait = (second + math.ceil(missing / rate)) * 1000 - now
+    last = second * 1000
+    if missing <= 0 then level = level + cost end
   end
-  if allowed or not stored[1] then
-    redis.call('HSET', KEYS[1], 'level', string.format('%.0f', level), 'second', second)
+  if missing <= 0 or not stored[1] then
+    redis.call('HSET', KEYS[1], 'level', string.format('%.0f', level),
+      'second', math.floor(last / 1000), 'millisecond', string.format('%.17g', last))
     redis.call('PEXPIRE', KEYS[1], ARGV[6])
   end
-  return {allowed and 1 or 0, level}
+  if missing <= 0 then return {1, level} end
+  return {0, rate > 0 and wait or 1000}
   """
 
   defguardp is_scale(scale) when is_integer(scale) and scale > 0
@@ -84,26 +90,32 @@ defmodule FerricStore.Adapters.Limiter do
        else: 0
   end
 
-  @doc "Keeps one member per hit, scored by when it leaves the window. Denied hits count too."
+  @doc "Keeps one member per allowed hit, scored by when it leaves the window."
   @spec sliding_hit(t(), integer(), term(), pos_integer(), number()) :: decision()
   def sliding_hit(limiter, now, key, scale, limit) when is_scale(scale) and is_number(limit) do
     Commands.outside_transaction!("a rate limiter")
     name = name(limiter, :sliding_window, key)
     leaves = now + scale * 1000
     expires = div(leaves, 1000) + @linger
+    hit = <<leaves::64>> <> :crypto.strong_rand_bytes(8)
 
     commands = [
       ["ZREMRANGEBYSCORE", name, "-inf", now],
-      ["ZADD", name, leaves, [<<leaves::64>>, :crypto.strong_rand_bytes(8)]],
+      ["ZADD", name, leaves, hit],
       ["PEXPIREAT", name, expires, "NX"],
       ["PEXPIREAT", name, expires, "GT"],
       ["ZCARD", name],
-      ["ZRANGE", name, 0, 0]
+      ["ZRANGE", name, 0, 1]
     ]
 
     case commands |> Commands.atomic!(limiter.target) |> Enum.take(-2) do
-      [count, _oldest] when count <= limit -> {:allow, count}
-      [_above, [oldest]] -> {:deny, round((leaving_time(oldest) - now) / 1000)}
+      [count, _oldest] when count <= limit ->
+        {:allow, count}
+
+      [_above, oldest] ->
+        # Otherwise callers that keep retrying would keep the window full.
+        FerricStore.command!(["ZREM", name, hit], limiter.target)
+        {:deny, sliding_wait(oldest -- [hit], now)}
     end
   end
 
@@ -119,11 +131,11 @@ defmodule FerricStore.Adapters.Limiter do
   def bucket_hit(limiter, now, kind, key, {rate, capacity, cost}, ttl)
       when is_number(rate) and is_integer(capacity) and is_integer(cost) do
     Commands.outside_transaction!("a rate limiter")
-    arguments = [kind, div(now, 1_000_000), rate, capacity, cost, ttl]
+    arguments = [kind, div(now, 1000), rate, capacity, cost, ttl]
 
     case FerricStore.eval(@bucket, [name(limiter, kind, key)], arguments, limiter.target) do
       [1, level] -> {:allow, level}
-      [0, _level] -> {:deny, @bucket_retry}
+      [0, wait] -> {:deny, wait}
       {:error, message} -> raise FerricStore.Error, explain(message, kind)
     end
   end
@@ -142,7 +154,8 @@ defmodule FerricStore.Adapters.Limiter do
       else: message
   end
 
-  defp leaving_time(member), do: :binary.decode_unsigned(binary_part(member, 0, 8))
+  defp sliding_wait([<<leaves::64, _id::binary>> | _later], now), do: round((leaves - now) / 1000)
+  defp sliding_wait([], _now), do: 1
 
   defp count(_limiter, nil), do: 0
   defp count(limiter, name), do: String.to_integer(FerricStore.get!(name, limiter.target) || "0")

@@ -19,6 +19,7 @@ end
 
 Enum.each(
   [
+    Hammer.BucketUtils,
     Hammer.ETS,
     Hammer.ETS.SlidingWindow,
     Hammer.ETS.TokenBucket,
@@ -140,8 +141,9 @@ defmodule AdapterCheck.HammerTest do
   defp call(:sliding_window, key),
     do: Enum.random(hit: [key, 1_500, 3], hit: [key, 700, 2], get: [key, 1_500])
 
-  defp call(_bucket, key) do
-    rate = Enum.random([0.5, 1, 2])
+  defp call(bucket, key) do
+    # Hammer's token bucket raises when it denies at a fractional rate.
+    rate = Enum.random(if bucket == :token_bucket, do: [1, 3, 55], else: [0.5, 1, 2])
     Enum.random(hit: [key, rate, 5], hit: [key, rate, 5, Enum.random(0..6)], get: [key, rate])
   end
 end

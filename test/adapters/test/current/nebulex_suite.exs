@@ -39,7 +39,7 @@ defmodule AdapterCheck.NebulexTest do
 
     AdapterCheck.restart_store(store, fn ->
       assert {:error, %Nebulex.Error{} = error} = Cache.fetch(:hits)
-      assert Exception.message(error) =~ inspect(store)
+      assert Exception.message(error) =~ "the store has been stopped"
       assert {:error, %Nebulex.Error{}} = Cache.put(:hits, 0)
       assert {:error, %Nebulex.Error{}} = Cache.get_all()
     end)
