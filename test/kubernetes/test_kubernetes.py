@@ -36,8 +36,9 @@ class Stage(NamedTuple):
     previous_chart: Path
 
 
+# Not `cluster`, because the fixture of that name in conftest.py would take precedence.
 @pytest.fixture(scope="module")
-def cluster() -> Cluster:
+def kubernetes() -> Cluster:
     """confine.py has confined this process, and made the folder with the images its home."""
     assert os.statvfs("/").f_flag & os.ST_RDONLY, "use scripts/check kubernetes"
     folder = Path.home()
@@ -53,7 +54,8 @@ def cluster() -> Cluster:
 
 
 @pytest.fixture
-def stage(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Stage]:
+def stage(kubernetes: Cluster, request: pytest.FixtureRequest) -> Iterator[Stage]:
+    cluster = kubernetes
     name = request.node.name.removeprefix("test_").replace("_", "-")
     cluster.repair()
     cluster.add_volumes(name)
