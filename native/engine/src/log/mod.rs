@@ -330,7 +330,7 @@ impl Log {
     /// written, so that nothing waits for it on a full disk.
     fn frames_end(&self, tail: &Tail) -> Lsn {
         if self.lacks_frames(tail) && !broken!("an empty segment's file is awaited") {
-            return tail.previous_end.max(self.durable());
+            return tail.left_end.max(self.durable());
         }
         tail.frames_end()
     }

@@ -44,6 +44,9 @@ pub(crate) struct Tail {
     pub segment_end: u64,
     /// Where the frames of the segment before this one end.
     pub previous_end: u64,
+    /// The same if this process has left that segment, and otherwise 0. All recovered frames are
+    /// durable, and after a segment without any, `previous_end` lies beyond them.
+    pub left_end: u64,
     /// Frames that were closed before the committer took them.
     pub sealed: VecDeque<SealedFrame>,
     pub closed: bool,
@@ -72,6 +75,7 @@ impl Tail {
             span,
             segment_end,
             previous_end: 0,
+            left_end: 0,
             sealed: VecDeque::new(),
             closed: false,
             opening: None,
@@ -158,7 +162,7 @@ impl Tail {
         let previous_end = self.frames_end();
         self.end_frame();
         self.sealed.extend(self.opening.take());
-        self.previous_end = previous_end;
+        (self.previous_end, self.left_end) = (previous_end, previous_end);
         self.segment = id;
         self.span = span;
         self.segment_end = (id + u64::from(span)) << shift;

@@ -3,6 +3,8 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
@@ -358,6 +360,41 @@ fn nothing_waits_for_the_file_of_an_empty_segment() {
     engine.sweep_now();
     put_durably(&engine, b"later", b"value");
     assert_eq!(get(&open(&io.snapshot(), SHARDS), b"later"), Some(b"value".to_vec()));
+}
+
+/// The process was killed after it had created the file for a large value, and before it wrote that.
+fn ending_in_a_large_empty_segment() -> SimIo {
+    let io = SimIo::new();
+    let engine = open(&io, SHARDS);
+    put_durably(&engine, b"key", b"small");
+    let (sender, images) = channel();
+    io.on_call(Box::new(move |io, _| {
+        if disk::segments(io).len() == 2 {
+            drop(sender.send(io.snapshot()));
+        }
+    }));
+    put_durably(&engine, b"large", &[1; 100_000]);
+    images.receive("an image")
+}
+
+#[test]
+fn nothing_waits_for_an_opening_frame_after_a_recovered_empty_segment() {
+    let _simulation = simulated();
+    let io = ending_in_a_large_empty_segment();
+    // Only the first call for each new file fails, so that it can be removed.
+    let had_file = AtomicBool::new(false);
+    io.on_call(Box::new(move |io, number| {
+        let has_file = io.file_names().iter().any(|it| it.ends_with("segment.new"));
+        if !had_file.swap(has_file, Relaxed) && has_file {
+            io.fail_at(number, Fault::Enospc);
+        }
+    }));
+    let engine = open(&io, SHARDS);
+    assert_eq!((get(&engine, b"large"), engine.written()), (None, engine.durable()));
+    checkpoint(&engine).expect("checkpoint");
+    engine.close().expect("close");
+    assert!(io.faults_fired() > 0 && disk::segments(&io).len() == 2);
+    assert_continues(&io.snapshot());
 }
 
 #[test]
