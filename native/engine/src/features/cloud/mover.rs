@@ -39,6 +39,9 @@ const MAX_FAILURES: u32 = 5;
 const HEAT_HALF_LIFE: Duration = Duration::from_secs(60);
 /// How long a segment whose object is missing or corrupt is skipped.
 const CORRUPT_PAUSE: Duration = Duration::from_secs(600);
+/// The least time between two returns of one segment. A return changes the figures that decide what
+/// leaves, so on a nearly full disk a segment could otherwise go back and forth without a pause.
+const RETURN_PAUSE: Duration = Duration::from_secs(60);
 
 /// Maximum concurrent uploads. Each has its segment in memory, so none is added once they take
 /// `1 / UPLOAD_MEMORY_PART` of the memory budget.
@@ -66,6 +69,8 @@ pub(crate) struct Mover<'m> {
     disk: &'m Disk,
     /// Remote segments that could not be read whole, and when.
     corrupt: HashMap<u64, Instant>,
+    /// Segments that have come back, when, and under which local limit.
+    returned: HashMap<u64, (Instant, Option<u64>)>,
 }
 
 impl Mover<'_> {
@@ -73,7 +78,8 @@ impl Mover<'_> {
     pub(crate) fn run(core: &Core, files: &Files, disk: &Disk) {
         let Some(cloud) = Cloud::of(core) else { return };
         let _ended = Ended(cloud);
-        let mut mover = Mover { core, cloud, files, disk, corrupt: HashMap::default() };
+        let (corrupt, returned) = Default::default();
+        let mut mover = Mover { core, cloud, files, disk, corrupt, returned };
         let (mut failures, mut retry_at, mut cooled_at) = (0, time::now(), time::now());
         while !core.is_closed() {
             cloud.cache.set_capacity(cloud.cache_capacity(core, &disk.budget()));
@@ -154,12 +160,16 @@ impl Mover<'_> {
         budget: &Budget,
     ) -> Result<bool, Failure> {
         let repairs = self.cloud.repairs.lock().clone();
+        let limit = self.cloud.tier.local_limit();
+        self.returned.retain(|_, (at, then)| time::since(*at) < RETURN_PAUSE && *then == limit);
         let hottest_first = placement.remote.iter().rev();
         for segment in hottest_first.filter(|it| !self.corrupt.contains_key(&it.state.number)) {
             let Some(remote) = RemoteFile::of(&*segment.file) else { continue };
             let number = segment.state.number;
             let needs_repair = repairs.contains(&number);
-            let returns = placement.should_return(segment, budget) && !self.is_garbage(segment);
+            let returns = !self.returned.contains_key(&number)
+                && placement.should_return(segment, budget)
+                && !self.is_garbage(segment);
             if !needs_repair && !returns && remote.header.object.owner == owner {
                 continue;
             }
@@ -175,6 +185,9 @@ impl Mover<'_> {
                     self.core.suspect(self.core.log.segments.start(number));
                 }
                 outcome => outcome?,
+            }
+            if returns {
+                self.returned.insert(number, (time::now(), limit));
             }
             self.cloud.repairs.lock().retain(|other| *other != number);
             return Ok(true);
