@@ -14,7 +14,7 @@ use std::time::Duration;
 use ferric_bucket::{Bucket, ObjectInfo, Payload, SimulatedBucket};
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{
-    Access, Clock, CloudOptions, CloudStats, CloudTier, Engine, ManualClock, Meta, OpenError,
+    Access, Clock, CloudOptions, CloudStats, CloudTier, Engine, Keep, ManualClock, Meta, OpenError,
     Options, ReadError, WriteError,
 };
 use ferric_runtime::sim;
@@ -272,6 +272,27 @@ fn writes_pass_the_limit_while_compaction_is_paused() {
     // Far more than is granted at a time.
     change(&engine, b"large", Some(&vec![7; 1 << 20])).expect("written");
     assert!(node.io.used() > 2 << 20 && engine.stats().disk_refused_writes == 0);
+}
+
+#[test]
+fn compaction_does_not_wait_for_a_command_that_has_reserved_the_shards() {
+    let _simulation = simulated();
+    let (node, mut model) = (Node::new(1), Model::new());
+    // With an archive, compaction logs which segments it has kept.
+    let engine = Engine::open(Options { replayable: true, ..node.options(4 << 20) }).expect("open");
+    engine.pause_compaction(true);
+    (0..2).for_each(|version| fill(&engine, &mut model, 0..40, version));
+    let written = engine.written();
+    let mut access = engine.enter(NOW);
+    // Such a command may be waiting for the space that compaction frees.
+    let compacted = access.acquire_every().expect("locked").suspend(&[], Keep::Keys, || {
+        engine.pause_compaction(false);
+        merge(&engine)
+    });
+    drop(access);
+    assert_eq!(compacted, Ok(Ok(())));
+    assert!(engine.written() > written, "the list was not logged");
+    verify(&engine, &model);
 }
 
 #[test]

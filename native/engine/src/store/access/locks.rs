@@ -205,6 +205,14 @@ impl<'e> Access<'e> {
         Locked { access: self, shards: shards.expect("locked by the transaction") }
     }
 
+    /// Locks a shard without waiting for its reservations. Only for keys that no command can have
+    /// read, such as a page that no key refers to.
+    pub(crate) fn lock_for_unseen_keys(&mut self, shard: u16) -> Locked<'_, 'e> {
+        self.release_kept();
+        let locked = self.core.keyspace.shards()[usize::from(shard)].write();
+        Locked { access: self, shards: SmallVec::from([(shard, locked)]) }
+    }
+
     /// [`Access::lock`] for several keys.
     pub fn lock_all<'k>(&mut self, keys: impl IntoIterator<Item = &'k Key<'k>>) -> Locked<'_, 'e> {
         let numbers = shards_of(keys);

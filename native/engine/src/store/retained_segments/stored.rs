@@ -45,7 +45,10 @@ impl Core {
         // The previous list may be on disk only.
         access.retry_while(
             |error| *error == WriteError::Cold,
-            |access| access.lock(&key).put(&key, Meta::default(), &kept.encode()),
+            // The owner of a reservation may be waiting for the space that compaction frees.
+            |access| {
+                access.lock_for_unseen_keys(key.shard).put(&key, Meta::default(), &kept.encode())
+            },
         )?;
         drop(access);
         Counters::add(&self.log.counters.own_writes, 1);
