@@ -257,8 +257,11 @@ impl Budget {
     }
 
     /// Whether a remote segment of `bytes` can come back without having to leave again soon.
+    ///
+    /// It must fit in the pool. The space that the open segment grows into is no part of the
+    /// capacity, so a file in that space would raise the capacity, and with it the reserve.
     pub(crate) fn affords_return(&self, bytes: u64) -> bool {
-        self.affords(self.comfortable + bytes)
+        bytes <= self.measured.pool && self.affords(self.comfortable + bytes)
     }
 
     /// The space that the store has or could have.
@@ -510,6 +513,25 @@ mod tests {
             .slack()
         };
         assert_eq!([slack(SEGMENT), slack(3 * SEGMENT)], [slack(0); 2]);
+    }
+
+    #[test]
+    fn a_segment_that_has_returned_need_not_leave_again() {
+        let (bytes, stored) = (SEGMENT / 8, SEGMENT / 4);
+        let mut returns = 0;
+        for free in (bytes..2 * SEGMENT).step_by(1_001) {
+            // The open segment's file has yet to grow by half a segment, as far as space is free.
+            let budget = |free: u64, stored: u64| {
+                let promised = free.min(SEGMENT / 2);
+                let empty = Measurement { stored, segments: 7, ..with_pool(free - promised) };
+                Budget::of(Measurement { allocated_end: empty.position + promised, ..empty })
+            };
+            if budget(free, stored).affords_return(bytes) {
+                returns += 1;
+                assert_eq!(budget(free - bytes, stored + bytes).shortfall(), 0, "{free} free");
+            }
+        }
+        assert!(returns > 0);
     }
 
     #[test]

@@ -39,8 +39,8 @@ const MAX_FAILURES: u32 = 5;
 const HEAT_HALF_LIFE: Duration = Duration::from_secs(60);
 /// How long a segment whose object is missing or corrupt is skipped.
 const CORRUPT_PAUSE: Duration = Duration::from_secs(600);
-/// The least time between two returns of one segment. A return changes the figures that decide what
-/// leaves, so on a nearly full disk a segment could otherwise go back and forth without a pause.
+/// The least time between two returns of one segment. One that returns for its reads can be the only
+/// one that is ready to leave, and would go back and forth until colder ones have been compacted.
 const RETURN_PAUSE: Duration = Duration::from_secs(60);
 
 /// Maximum concurrent uploads. Each has its segment in memory, so none is added once they take
