@@ -31,6 +31,7 @@ import select
 import socket
 import sys
 from contextlib import suppress
+from itertools import takewhile
 from pathlib import Path
 
 import background
@@ -210,6 +211,7 @@ def test_http_subscribers_that_do_not_read_exhaust_no_memory(
     start()
     channels = [0 if is_shared else n for n in range(5 * options.slow_readers)]
     subscribers = [subscribe_over_http(http_port, channel) for channel in channels]
+    assert all(subscribers)
     publisher, message = node.client(), b"a line\n" * lines
     for channel in channels * rounds:
         [reply] = publisher.exchange([("PUBLISH", channel, message)])
@@ -222,17 +224,44 @@ def test_http_subscribers_that_do_not_read_exhaust_no_memory(
 def test_the_queues_of_many_subscribers_grow_without_exhausting_memory(
     node, start, options, length, count
 ):
-    _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))
+    allow_all_files()
     http_port = free_port()
     node.configure(http_port=http_port)
     start()
-    subscribers = [subscribe_over_http(http_port, 0) for _ in range(48 * options.slow_readers)]
     publisher = node.client()
+    # Cached data takes the rest of the memory.
+    for number in range((options.limit << 20) // VALUE_BYTES // PIPELINE):
+        keys = range(number * PIPELINE, (number + 1) * PIPELINE)
+        publisher.pipeline([("SET", key, value(key)) for key in keys])
+    attempts = (subscribe_over_http(http_port, 0) for _ in range(16 * options.limit))
+    subscribers = list(takewhile(bool, attempts))
+    print(f"{len(subscribers)} subscribers")
+    assert 4 * options.limit < len(subscribers) < 16 * options.limit
     for _ in range(100):
         counts = publisher.pipeline([("PUBLISH", 0, "m" * length)] * count)
         assert max(counts) <= len(subscribers)
     assert publisher("SET", "key", "value") == "OK"
+    for subscriber in subscribers:
+        subscriber.socket.close()
+    wait_until("subscribers are admitted again", lambda: subscribe_over_http(http_port, 0))
+
+
+@pytest.mark.only_with("slow_readers")
+def test_idle_http_connections_exhaust_no_memory(node, start, options):
+    allow_all_files()
+    http_port = free_port()
+    node.configure(http_port=http_port)
+    start()
+    attempts = (connect_over_http(http_port, b"/get/key") for _ in range(36 * options.limit))
+    clients = list(takewhile(bool, attempts))
+    print(f"{len(clients)} connections")
+    assert 16 * options.limit < len(clients) < 36 * options.limit
+    assert node.client()("SET", "key", "value") == "OK"
+
+
+def allow_all_files():
+    _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))
 
 
 @pytest.mark.only_with("slow_readers")
@@ -255,10 +284,16 @@ def test_one_long_message_to_many_subscribers_exhausts_no_memory(
 
 
 def subscribe_over_http(port, channel):
+    return connect_over_http(port, b"/subscribe/%d" % channel)
+
+
+def connect_over_http(port, path):
+    """The client, or None if the server has no memory for it."""
     client = wait_until("HTTP is served", lambda: Client(port))
-    client.socket.sendall(b"GET /subscribe/%d HTTP/1.1\r\nhost: localhost\r\n\r\n" % channel)
-    assert client.socket.recv(12) == b"HTTP/1.1 200"
-    return client
+    client.socket.sendall(b"GET %s HTTP/1.1\r\nhost: localhost\r\n\r\n" % path)
+    status = client.socket.recv(12)
+    assert status in (b"HTTP/1.1 200", b"HTTP/1.1 503")
+    return client if status.endswith(b"200") else None
 
 
 @pytest.mark.only_with("slow_readers")

@@ -17,9 +17,10 @@ defmodule FerricStore.REST.SubscriptionHandler do
     with true <- request.method in ["GET", "POST"] || Answer.only("GET, POST"),
          {:ok, place} <- Client.place(store, request),
          {:ok, _none} <- Request.options(request, []),
+         {_store, _database, _handle, session} = place,
+         :ok <- Client.admit(session, request, :subscriber),
          [_subscribe, channel, count] <-
            Session.reply(place, [command, :cowboy_req.binding(:channel, request)]) do
-      {_store, _database, _handle, session} = place
       Process.monitor(Store.owner(store))
       # Nothing more is expected from the client.
       :cowboy_req.cast({:set_options, %{idle_timeout: :infinity}}, request)

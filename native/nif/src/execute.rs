@@ -233,6 +233,15 @@ fn charge_bodies(client: ResourceArc<Client>, bytes: usize) -> Atom {
     atoms::ok()
 }
 
+/// See [`ferric_server::admit_client`].
+#[rustler::nif]
+fn admit_client(client: ResourceArc<Client>, bytes: u64, is_subscriber: bool) -> bool {
+    // A closed session gets its error from its first command.
+    let Ok(Some(state)) = client.state() else { return true };
+    let server = client.store.server();
+    ferric_server::admit_client(&server, state.session.client(), bytes, is_subscriber)
+}
+
 /// The memory account's share for arriving requests, and its longest value.
 #[rustler::nif]
 fn memory_limits(store: ResourceArc<Store>) -> (u64, u64) {

@@ -210,6 +210,14 @@ impl Account {
         others <= self.limit().saturating_sub(more).max(MIN_LIMIT_BYTES)
     }
 
+    /// The most that connections may hold without a charge, so that commands keep their minimum.
+    /// It is small while the process is about to run out of memory.
+    pub fn uncharged_limit(&self) -> u64 {
+        let is_short = self.pressure(0) >= Pressure::Critical;
+        let left = if is_short { 0 } else { self.left_of(self.available) };
+        left.saturating_sub(MIN_LIMIT_BYTES).max(SMALL_WORK_BYTES)
+    }
+
     /// How often a command has started again after waiting for memory.
     pub fn waits(&self) -> u64 {
         self.waits.load(Relaxed)

@@ -12,6 +12,7 @@ use ferric_runtime::{sim, thread};
 
 use crate::base::clock::steady_ms;
 use crate::base::progress::Next;
+use crate::node::buffers::admit_client;
 use crate::node::session::Session;
 use crate::testing::store::{Store, command, open_with, proceed, text};
 use crate::testing::{encode, local_peer};
@@ -309,6 +310,34 @@ fn a_subscriber_with_a_backlog_is_disconnected_before_the_process_runs_out_of_me
     FREE.store(12 << 20, Relaxed);
     publish(b"current", 2 * MIB);
     assert_eq!(killed(), [true, true]);
+}
+
+#[test]
+fn http_clients_are_admitted_while_their_processes_fit_in_the_container() {
+    static FREE: AtomicU64 = AtomicU64::new(30 << 20);
+    let store = open_with(SimIo::new(), |options| {
+        options.max_memory = 8 << 20;
+        options.available_memory = Some(64 << 20);
+        options.free_memory = Some(Arc::new(|| FREE.load(Relaxed)));
+    });
+    let admit = |is_subscriber: bool| {
+        let session = store.server.connect(local_peer(3)).expect("accepted");
+        // A subscriber's second size replaces its first.
+        let admit = |bytes, kind| admit_client(&store.server, session.client(), bytes, kind);
+        (admit(64 << 10, false) && (!is_subscriber || admit(128 << 10, true))).then_some(session)
+    };
+    let mut subscribers: Vec<Session> = std::iter::from_fn(|| admit(true)).collect();
+    assert!((350..=448).contains(&subscribers.len()), "{}", subscribers.len());
+    let others: Vec<Session> = std::iter::from_fn(|| admit(false)).collect();
+    assert!((500..=514).contains(&others.len()), "{}", others.len());
+    assert_eq!(store.server.engine().account().refusals(), 2);
+    drop(others);
+    subscribers.truncate(100);
+    assert!(admit(true).is_some());
+    FREE.store(15 << 20, Relaxed);
+    assert!(admit(true).is_none() && admit(false).is_some());
+    subscribers.truncate(10);
+    assert!(admit(true).is_some());
 }
 
 #[test]
