@@ -52,7 +52,8 @@ pub trait Observer: Send + Sync {
 
     /// The address from which readers of the [feed](crate::features::feed) need the log. Asked
     /// before each round of compaction, except on a follower, with nothing locked and on a thread
-    /// that may wait. Compaction disregards the answer rather than have writes refused.
+    /// that may wait. Compaction disregards the answer rather than have writes refused. The access
+    /// waits for no transaction, so it may write only keys that no command reads.
     fn needs_log_from(&self, _access: &mut Access<'_>) -> Option<Lsn> {
         None
     }

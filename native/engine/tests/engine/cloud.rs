@@ -14,8 +14,8 @@ use std::time::Duration;
 use ferric_bucket::{Bucket, ObjectInfo, Payload, SimulatedBucket};
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{
-    Access, Clock, CloudOptions, CloudStats, CloudTier, Engine, Keep, ManualClock, Meta, OpenError,
-    Options, ReadError, WriteError,
+    Access, Change, Changed, Clock, CloudOptions, CloudStats, CloudTier, Engine, Keep, ManualClock,
+    Meta, Observer, OpenError, Options, ReadError, WriteError,
 };
 use ferric_runtime::sim;
 use ferric_runtime::sync::RwLock;
@@ -274,12 +274,36 @@ fn writes_pass_the_limit_while_compaction_is_paused() {
     assert!(node.io.used() > 2 << 20 && engine.stats().disk_refused_writes == 0);
 }
 
+/// Keeps a record of its own, as the change feed does.
+struct LogReader;
+
+impl Observer for LogReader {
+    fn changed(&self, _space: u16, _key: &[u8], _change: Change) -> bool {
+        false
+    }
+
+    fn rearranged(&self, _after: &[Option<u16>], _has_key: &dyn Fn(u16, &[u8]) -> bool) {}
+
+    fn follows_expiry(&self, _change: Change) -> bool {
+        false
+    }
+
+    fn expired(&self, _keys: Vec<Changed>) {}
+
+    fn needs_log_from(&self, access: &mut Access<'_>) -> Option<u64> {
+        let key = access.reserved_key(b"position");
+        assert_eq!(access.acquire(&key).expect("locked").exists(&key), Ok(false));
+        None
+    }
+}
+
 #[test]
 fn compaction_does_not_wait_for_a_command_that_has_reserved_the_shards() {
     let _simulation = simulated();
     let (node, mut model) = (Node::new(1), Model::new());
     // With an archive, compaction logs which segments it has kept.
-    let engine = Engine::open(Options { replayable: true, ..node.options(4 << 20) }).expect("open");
+    let options = Options { replayable: true, ..node.options(4 << 20) };
+    let engine = Engine::open(Options { observer: Arc::new(LogReader), ..options }).expect("open");
     engine.pause_compaction(true);
     (0..2).for_each(|version| fill(&engine, &mut model, 0..40, version));
     let written = engine.written();

@@ -124,6 +124,13 @@ impl<'e> Access<'e> {
         self.lock_timeout = Some(lock_timeout);
     }
 
+    /// Lets it lock what commands have reserved. It may then write only keys that no command reads.
+    ///
+    /// Compaction needs this, because the owner of a reservation may be waiting for compaction.
+    pub(crate) fn ignore_reservations(&mut self) {
+        self.order.ignores_reservations = true;
+    }
+
     /// Returns this batch's lock usage so far.
     pub fn locking(&self) -> LockUsage {
         self.locking
@@ -203,14 +210,6 @@ impl<'e> Access<'e> {
     pub fn lock(&mut self, key: &Key<'_>) -> Locked<'_, 'e> {
         let shards = self.without_timeout(|access| access.take_shards(&[key.shard]));
         Locked { access: self, shards: shards.expect("locked by the transaction") }
-    }
-
-    /// Locks a shard without waiting for its reservations. Only for keys that no command can have
-    /// read, such as a page that no key refers to.
-    pub(crate) fn lock_for_unseen_keys(&mut self, shard: u16) -> Locked<'_, 'e> {
-        self.release_kept();
-        let locked = self.core.keyspace.shards()[usize::from(shard)].write();
-        Locked { access: self, shards: SmallVec::from([(shard, locked)]) }
     }
 
     /// [`Access::lock`] for several keys.
@@ -326,7 +325,7 @@ impl<'e> Access<'e> {
         let mut waits = 0;
         while let Some(&number) = numbers.get(shards.len()) {
             let shard = self.wait_for(number)?;
-            if !shard.has_reserved(scope) {
+            if !shard.has_reserved(scope) || self.order.ignores_reservations {
                 // A kept lock is reused without a check, perhaps for a key that is reserved.
                 if self.keeps == Keeping::ForNext && shard.is_reserved() {
                     self.keeps = Keeping::Nothing;

@@ -72,6 +72,8 @@ pub(super) struct Order<'e> {
     /// See [`Access::set_avoids_cold_waits`].
     pub(super) avoids_cold_waits: bool,
     pub(super) has_avoided_cold_wait: bool,
+    /// See [`Access::ignore_reservations`].
+    pub(super) ignores_reservations: bool,
     /// A write has to pass the gate, to be hidden, or to be refused.
     guards_writes: bool,
     is_read_only: bool,
@@ -96,6 +98,7 @@ impl Default for Order<'_> {
             has_met_reservation: false,
             avoids_cold_waits: false,
             has_avoided_cold_wait: false,
+            ignores_reservations: false,
             guards_writes: false,
             is_read_only: false,
             hides_writes: false,

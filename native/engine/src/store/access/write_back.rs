@@ -43,6 +43,14 @@ impl<'e> Access<'e> {
         let locked = self.acquire(&key)?;
         Ok(locked.space_with(due.space).map(|space| (locked, key.in_space(space))))
     }
+
+    /// Locks a shard for changes of the page key space only. These do not wait for a reservation,
+    /// because no transaction can have read a page that no key refers to.
+    pub(crate) fn lock_for_pages(&mut self, shard: u16) -> Locked<'_, 'e> {
+        self.release_kept();
+        let locked = self.core.keyspace.shards()[usize::from(shard)].write();
+        Locked { access: self, shards: SmallVec::from([(shard, locked)]) }
+    }
 }
 
 impl<'e> Locked<'_, 'e> {

@@ -121,7 +121,11 @@ impl Core {
         let (leads, durable) = (!log.follows(), log.durable());
         let pinned = self.retention.pins.lowest(log).unwrap_or(Lsn::MAX);
         // A follower keeps what its leader keeps.
-        let ask = || observer.needs_log_from(&mut Access::new(self, self.time.now_ms()));
+        let ask = || {
+            let mut access = Access::new(self, self.time.now_ms());
+            access.ignore_reservations();
+            observer.needs_log_from(&mut access)
+        };
         let preferred = leads.then(ask).flatten().unwrap_or(Lsn::MAX);
         let preferred = preferred.min(self.retention.oldest_reader());
         if leads {

@@ -25,6 +25,8 @@ use crate::store::core::Core;
 
 /// Approximate duration of one step. A device may be slow to fail each unreadable block.
 const STEP_DURATION: Duration = Duration::from_millis(100);
+/// How long the repair of a value waits for its key.
+const REWRITE_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A segment that is being inspected.
 pub(super) struct Inspection {
@@ -231,12 +233,14 @@ fn inspect_record(core: &Core, needed: LiveRecord, downloaded: Option<&dyn File>
 }
 
 /// Writes a value again that was copied from memory, unless its key has changed since. If the log
-/// refuses it, the corruption stays listed and the next scrub tries again.
+/// refuses it, or a command keeps the key reserved, the corruption stays listed and the next scrub
+/// tries again. That command may be waiting for this thread to compact.
 fn rewrite(core: &Core, needed: LiveRecord, space: u16, (name, value): (&Name, &[u8])) {
     let mut access = Access::new(core, core.time.now_ms());
     access.set_replaying(true);
     let key = access.key(space, needed.shard, &name.key);
-    let mut locked = access.lock(&key);
+    access.set_lock_timeout(REWRITE_LOCK_TIMEOUT);
+    let Ok(mut locked) = access.acquire(&key) else { return };
     if locked.is_stored_at(&key, needed.record) {
         let _ = locked.tend(&[Op::Put { key, meta: name.meta, value }]);
     }

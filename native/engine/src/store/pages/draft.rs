@@ -268,7 +268,7 @@ impl<'e> Draft<'e> {
                 }
             };
             let ops: Vec<Op<'_>> = records.iter().map(op).collect();
-            let mut locked = access.lock_for_unseen_keys(self.shard);
+            let mut locked = access.lock_for_pages(self.shard);
             let size = &core.keyspace.sizes()[usize::from(self.shard)];
             let before = size.bytes();
             locked.write(&ops)?;

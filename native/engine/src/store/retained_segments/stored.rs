@@ -41,14 +41,12 @@ impl Core {
         let kept = RetainedList { next, numbers: numbers.filter(is_kept).collect() };
         let mut access = crate::Access::new(self, self.time.now_ms());
         access.tier = Tier::Compaction;
+        access.ignore_reservations();
         let key = access.key(self.reserved_space(), self.shard_of(KEY), KEY);
         // The previous list may be on disk only.
         access.retry_while(
             |error| *error == WriteError::Cold,
-            // The owner of a reservation may be waiting for the space that compaction frees.
-            |access| {
-                access.lock_for_unseen_keys(key.shard).put(&key, Meta::default(), &kept.encode())
-            },
+            |access| access.lock(&key).put(&key, Meta::default(), &kept.encode()),
         )?;
         drop(access);
         Counters::add(&self.log.counters.own_writes, 1);
