@@ -50,6 +50,15 @@ defmodule FerricStore.Adapters.LimiterTest do
     assert Enum.map([0, 6, 12], hit) == [allow: 1, deny: 4_000, allow: 1]
   end
 
+  test "a hit on a full sliding window writes nothing", %{limiter: limiter} do
+    hit = &Limiter.sliding_hit(limiter, @now + &1 * @second, "ada", 10_000, 1)
+    key = "hammer:Shop.Limit:sliding_window:ada"
+    assert hit.(0) == {:allow, 1}
+    expiry = FerricStore.pexpiretime!(key, limiter.target)
+    assert hit.(6) == {:deny, 4_000}
+    assert expiry > 0 and FerricStore.pexpiretime!(key, limiter.target) == expiry
+  end
+
   test "a token bucket refills within a second, and adds up fractions", %{limiter: limiter} do
     hit = &Limiter.bucket_hit(limiter, @now + &1 * 1000, :token_bucket, "ada", {10, 2, &2}, @day)
 

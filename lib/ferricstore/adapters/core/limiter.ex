@@ -95,6 +95,17 @@ defmodule FerricStore.Adapters.Limiter do
   def sliding_hit(limiter, now, key, scale, limit) when is_scale(scale) and is_number(limit) do
     Commands.outside_transaction!("a rate limiter")
     name = name(limiter, :sliding_window, key)
+
+    # Callers that keep retrying must add nothing, or their own hits would keep the window full.
+    if sliding_get(limiter, now, key) + 1 > limit do
+      oldest = ["ZRANGE", name, "(#{now}", "+inf", "BYSCORE", "LIMIT", 0, 1]
+      {:deny, oldest |> FerricStore.command!(limiter.target) |> sliding_wait(now)}
+    else
+      add_sliding_hit(limiter, now, name, scale, limit)
+    end
+  end
+
+  defp add_sliding_hit(limiter, now, name, scale, limit) do
     leaves = now + scale * 1000
     expires = div(leaves, 1000) + @linger
     hit = <<leaves::64>> <> :crypto.strong_rand_bytes(8)
@@ -113,7 +124,7 @@ defmodule FerricStore.Adapters.Limiter do
         {:allow, count}
 
       [_above, oldest] ->
-        # Otherwise callers that keep retrying would keep the window full.
+        # Another caller has taken the last place meanwhile.
         FerricStore.command!(["ZREM", name, hit], limiter.target)
         {:deny, sliding_wait(oldest -- [hit], now)}
     end
