@@ -531,9 +531,9 @@ defmodule FerricStore.Native do
   @spec charge_bodies(session(), non_neg_integer()) :: :ok
   defnif charge_bodies(session, bytes)
 
-  @doc "Whether there is memory for the processes of a session. It then counts until the session ends."
-  @spec admit_client(session(), pos_integer(), boolean()) :: boolean()
-  defnif admit_client(session, bytes, subscriber?)
+  @doc "Counts memory of a client's processes until the result is freed. Nil if it does not fit."
+  @spec reserve_overhead(store(), pos_integer(), boolean()) :: reference() | nil
+  defnif reserve_overhead(store, bytes, subscriber?)
 
   @doc "The bytes that arriving requests may take together, and those of the longest value."
   @spec memory_limits(store()) :: {input :: pos_integer(), value :: pos_integer()}

@@ -229,10 +229,7 @@ def test_the_queues_of_many_subscribers_grow_without_exhausting_memory(
     node.configure(http_port=http_port)
     start()
     publisher = node.client()
-    # Cached data takes the rest of the memory.
-    for number in range((options.limit << 20) // VALUE_BYTES // PIPELINE):
-        keys = range(number * PIPELINE, (number + 1) * PIPELINE)
-        publisher.pipeline([("SET", key, value(key)) for key in keys])
+    fill_cache(publisher, options)
     attempts = (subscribe_over_http(http_port, 0) for _ in range(16 * options.limit))
     subscribers = list(takewhile(bool, attempts))
     print(f"{len(subscribers)} subscribers")
@@ -247,16 +244,25 @@ def test_the_queues_of_many_subscribers_grow_without_exhausting_memory(
 
 
 @pytest.mark.only_with("slow_readers")
-def test_idle_http_connections_exhaust_no_memory(node, start, options):
+@pytest.mark.parametrize("path", [b"/get/key", b"/v1/keys?count=1"], ids=["value", "no-session"])
+def test_idle_http_connections_exhaust_no_memory(node, start, options, path):
     allow_all_files()
     http_port = free_port()
     node.configure(http_port=http_port)
     start()
-    attempts = (connect_over_http(http_port, b"/get/key") for _ in range(36 * options.limit))
+    client = node.client()
+    fill_cache(client, options)
+    assert client("SET", "key", "v" * 30_000) == "OK"
+    attempts = (connect_over_http(http_port, path) for _ in range(36 * options.limit))
     clients = list(takewhile(bool, attempts))
     print(f"{len(clients)} connections")
-    assert 16 * options.limit < len(clients) < 36 * options.limit
-    assert node.client()("SET", "key", "value") == "OK"
+    assert 4 * options.limit < len(clients) < 36 * options.limit
+    assert client("SET", "key", "value") == "OK"
+
+
+def fill_cache(client, options):
+    for first in range(0, (options.limit << 20) // VALUE_BYTES, PIPELINE):
+        client.pipeline([("SET", key, value(key)) for key in range(first, first + PIPELINE)])
 
 
 def allow_all_files():

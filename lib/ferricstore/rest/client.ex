@@ -20,16 +20,6 @@ defmodule FerricStore.REST.Client do
 
   @guessing "WRONGPASS too many failed logins from this address"
 
-  @out_of_memory "OOM no memory is left for another HTTP client; " <>
-                   "close connections or subscriptions, or add memory"
-
-  # The measured memory of a client's processes, in KiB. A subscriber's is that in a burst of
-  # messages: all subscribers of a channel grow at once, too fast for the checks of the free memory.
-  @process_kib %{
-    connection: %{plain: 28, tls: 150},
-    subscriber: %{plain: 80, tls: 250}
-  }
-
   @doc "The place where commands of this request run, or why there is none."
   @spec place(Store.name(), map()) :: {:ok, Session.place()} | {:error, String.t()}
   def place(store, request), do: place(store, request, &Browser.admit/1)
@@ -61,21 +51,6 @@ defmodule FerricStore.REST.Client do
     case Process.delete(__MODULE__) do
       {{_, _, _, session}, _token, _until} -> Native.session_close(session)
       nil -> :ok
-    end
-  end
-
-  @doc "Counts the memory of a client's processes until its session ends, if there is enough."
-  @spec admit(Native.session(), map(), :connection | :subscriber) :: :ok | {:error, String.t()}
-  def admit(session, request, kind) do
-    # HTTP/2 comes without TLS, whatever scheme its client names.
-    tls? = request.scheme == "https" and request.version != :"HTTP/2"
-    kib = @process_kib[kind][if(tls?, do: :tls, else: :plain)]
-
-    if Native.admit_client(session, kib * 1024, kind == :subscriber) do
-      :ok
-    else
-      Native.session_close(session)
-      {:error, @out_of_memory}
     end
   end
 
@@ -130,7 +105,6 @@ defmodule FerricStore.REST.Client do
         close()
 
         with {:ok, session} <- open(handle, request),
-             :ok <- admit(session, request, :connection),
              do: log_in({store, 0, handle, session}, token, now)
     end
   end

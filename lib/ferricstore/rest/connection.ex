@@ -2,8 +2,9 @@ defmodule FerricStore.REST.Connection do
   @moduledoc """
   The process of one HTTP connection: a Ranch protocol (see `:ranch_protocol`) around Cowboy.
 
-  It does four things that `:cowboy_clear` and `:cowboy_tls` do not:
+  It does five things that `:cowboy_clear` and `:cowboy_tls` do not:
 
+    * It refuses a client for which there is no memory (`FerricStore.REST.Overhead`).
     * It makes the TLS handshake itself, with the current `FerricStore.REST.Credentials`. Ranch
       would keep the certificate that it was started with.
     * On a follower of a cluster that is not finalized, it forwards the connection to the leader
@@ -14,10 +15,12 @@ defmodule FerricStore.REST.Connection do
       during which the session would still count against `maxclients`.
   """
 
-  alias FerricStore.REST.{Client, Credentials, Relay}
+  alias FerricStore.REST.{Answer, Client, Credentials, Overhead, Relay}
 
   # Bytes of the first request that are read to find its headers. Cowboy enforces its own limits.
   @max_head 64 * 1024
+  # How long a refused client is given to send its request. It takes memory meanwhile.
+  @refusal_ms 100
 
   @doc "Whether this Cowboy upgrades to HTTP/2 even if it is told to speak HTTP/1.1 only."
   @spec forces_upgrades?() :: boolean()
@@ -37,9 +40,28 @@ defmodule FerricStore.REST.Connection do
   def start_link(listener, _socket, transport, options),
     do: start_link(listener, transport, options)
 
-  defp accept(parent, listener, transport, %{ferric_leader: leader} = options) do
+  defp accept(parent, listener, transport, options) do
     {:ok, socket} = :ranch.handshake(listener)
-    connection = {parent, listener, socket, transport}
+    kind = if options[:ferric_credentials], do: :tls_connection, else: :connection
+
+    case Overhead.reserve(options.ferric_store, kind) do
+      :ok -> begin({parent, listener, socket, transport}, options)
+      refusal when kind == :connection -> refuse(socket, refusal)
+      # A response would need the handshake, which is what takes the memory.
+      _refusal -> :ok
+    end
+  end
+
+  defp refuse(socket, refusal) do
+    {503, headers, body} = Answer.complete(refusal)
+    headers = Map.put(headers, "content-length", Integer.to_string(IO.iodata_length(body)))
+    # Closing a socket with unread input resets it, and the client may then lose the response.
+    _request = :gen_tcp.recv(socket, 0, @refusal_ms)
+    :gen_tcp.send(socket, [:cow_http.response(503, :"HTTP/1.1", Map.to_list(headers)), body])
+  end
+
+  defp begin({parent, listener, socket, _transport} = connection, options) do
+    %{ferric_leader: leader} = options
 
     cond do
       credentials = options[:ferric_credentials] ->

@@ -7,14 +7,13 @@ defmodule FerricStore.REST.StreamHandler do
   A Cowboy stream handler (see `:cowboy_stream`) that leaves all other routes to the next one.
   """
 
-  alias FerricStore.REST.{Answer, Client, Idempotency, JSON, KeyHandler, Request, Runner, Upload}
+  alias FerricStore.REST.{Answer, Client, Idempotency, JSON, KeyHandler, Overhead, Request}
+  alias FerricStore.REST.{Runner, Upload}
 
   # Without a message now and then, Cowboy would close the connection of a waiting stream.
   @tick_ms 60_000
-  # An idle connection would keep a longer response until its next garbage collection.
-  @max_kept_bytes 64 * 1024
 
-  defstruct [:stream, :request, :route, :store, :upload, :worker, :tick, sent_bytes: 0]
+  defstruct [:stream, :request, :route, :store, :upload, :worker, :tick, used_bytes: 0]
 
   @typep state :: %__MODULE__{} | {:next, term()} | {:upgrading, map(), map()}
 
@@ -46,8 +45,10 @@ defmodule FerricStore.REST.StreamHandler do
   def data(stream, fin, data, {:next, next}),
     do: next(:cowboy_stream.data(stream, fin, data, next))
 
-  def data(_stream, fin, data, %{upload: %Upload{}, request: %{}} = state),
-    do: continue(Upload.data(state.upload, fin, data), state)
+  def data(_stream, fin, data, %{upload: %Upload{}, request: %{}} = state) do
+    state = %{state | used_bytes: state.used_bytes + byte_size(data)}
+    continue(Upload.data(state.upload, fin, data), state)
+  end
 
   def data(_stream, _fin, _data, state), do: {[], state}
 
@@ -85,7 +86,7 @@ defmodule FerricStore.REST.StreamHandler do
 
   def terminate(_stream, _reason, state) do
     if state.tick, do: Process.cancel_timer(state.tick)
-    if state.sent_bytes > @max_kept_bytes, do: :erlang.garbage_collect()
+    Overhead.discard(state.used_bytes)
     if state.upload, do: Upload.finish(state.upload)
   end
 
@@ -184,7 +185,8 @@ defmodule FerricStore.REST.StreamHandler do
     worker =
       spawn_link(fn ->
         answer =
-          with {:ok, place} <- Client.place(store, request),
+          with :ok <- Overhead.reserve(store, :blocked_command),
+               {:ok, place} <- Client.place(store, request),
                do: execute(place, work, body, request)
 
         Client.close()
@@ -208,6 +210,6 @@ defmodule FerricStore.REST.StreamHandler do
 
     body = if request.method == "HEAD", do: "", else: body
     response = {:response, status, Answer.for_version(headers, request), body}
-    {[response, :stop], %{state | request: nil, sent_bytes: bytes}}
+    {[response, :stop], %{state | request: nil, used_bytes: state.used_bytes + bytes}}
   end
 end

@@ -6,7 +6,7 @@ defmodule FerricStore.REST.SubscriptionHandler do
 
   alias FerricStore.Embedded.Session
   alias FerricStore.{Native, Store}
-  alias FerricStore.REST.{Answer, Client, Events, Request}
+  alias FerricStore.REST.{Answer, Client, Events, Overhead, Request}
 
   @typep state :: %{session: Native.session(), events: Events.t(), heartbeat_ms: pos_integer()}
 
@@ -17,10 +17,10 @@ defmodule FerricStore.REST.SubscriptionHandler do
     with true <- request.method in ["GET", "POST"] || Answer.only("GET, POST"),
          {:ok, place} <- Client.place(store, request),
          {:ok, _none} <- Request.options(request, []),
-         {_store, _database, _handle, session} = place,
-         :ok <- Client.admit(session, request, :subscriber),
+         :ok <- Overhead.reserve(store, kind(request)),
          [_subscribe, channel, count] <-
            Session.reply(place, [command, :cowboy_req.binding(:channel, request)]) do
+      {_store, _database, _handle, session} = place
       Process.monitor(Store.owner(store))
       # Nothing more is expected from the client.
       :cowboy_req.cast({:set_options, %{idle_timeout: :infinity}}, request)
@@ -57,6 +57,10 @@ defmodule FerricStore.REST.SubscriptionHandler do
     do: {:stop, request, state}
 
   def info(_other, request, state), do: {:ok, request, state}
+
+  # HTTP/2 comes without TLS, whatever scheme its client names.
+  defp kind(%{scheme: "https", version: version}) when version != :"HTTP/2", do: :tls_subscriber
+  defp kind(_request), do: :subscriber
 
   defp forward(events, session) do
     case Native.messages(session) do

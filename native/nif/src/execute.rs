@@ -233,13 +233,23 @@ fn charge_bodies(client: ResourceArc<Client>, bytes: usize) -> Atom {
     atoms::ok()
 }
 
-/// See [`ferric_server::admit_client`].
+/// Memory that counts for as long as a process refers to this.
+struct Reservation {
+    _overhead: ferric_server::Overhead,
+}
+
+#[rustler::resource_impl]
+impl rustler::Resource for Reservation {}
+
+/// See [`ferric_server::Overheads::reserve`].
 #[rustler::nif]
-fn admit_client(client: ResourceArc<Client>, bytes: u64, is_subscriber: bool) -> bool {
-    // A closed session gets its error from its first command.
-    let Ok(Some(state)) = client.state() else { return true };
-    let server = client.store.server();
-    ferric_server::admit_client(&server, state.session.client(), bytes, is_subscriber)
+fn reserve_overhead(
+    store: ResourceArc<Store>,
+    bytes: u64,
+    is_subscriber: bool,
+) -> Option<ResourceArc<Reservation>> {
+    let reserved = store.overheads.reserve(store.server().engine().account(), bytes, is_subscriber);
+    reserved.map(|overhead| ResourceArc::new(Reservation { _overhead: overhead }))
 }
 
 /// The memory account's share for arriving requests, and its longest value.

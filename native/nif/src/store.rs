@@ -39,6 +39,8 @@ pub(crate) struct Store {
     pub messenger: LocalPid,
     cluster: ArcSwapOption<Membership>,
     pub sessions: Sessions,
+    /// Kept here, because HTTP connections outlast the server's replacement.
+    pub overheads: ferric_server::Overheads,
     token_reviewer: Arc<Reviewer>,
     /// They run the long commands of embedded and HTTP callers.
     pub workers: ArcSwapOption<Workers>,
@@ -197,6 +199,7 @@ fn open_store(options: OpenOptions, opening: &Opening) -> Result<Store, Refusal>
         messenger,
         cluster: cluster.into(),
         sessions: Sessions::new(),
+        overheads: ferric_server::Overheads::default(),
         token_reviewer: Arc::default(),
         workers: ArcSwapOption::from_pointee(workers),
         owner: Mutex::default(),

@@ -28,7 +28,8 @@ pub use base::{clock, control, errors, job, listeners, machine, options, platfor
 pub use execution::memory::TOO_LARGE_TEXT;
 pub use features::archive;
 pub use features::erasure::run_erasures;
-pub use node::buffers::{admit_client, charge_bodies, charge_collected};
+pub use node::buffers::{charge_bodies, charge_collected};
+pub use node::overhead::{Overhead, Overheads};
 pub use node::server::Server;
 pub use node::session::Session;
 pub use node::{

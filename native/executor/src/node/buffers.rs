@@ -50,21 +50,6 @@ pub fn charge_bodies(server: &Server, client: &Client, bytes: usize) {
     charge_client(server, client);
 }
 
-/// Whether there is memory for the `bytes` that the application's processes take for a client. They
-/// then count until it disconnects.
-///
-/// They get no charge, because the caches of a store with a small budget would give way to them
-/// however much memory is free. Subscribers are refused first, so that requests remain possible.
-pub fn admit_client(server: &Server, client: &Client, bytes: u64, is_subscriber: bool) -> bool {
-    let account = server.engine().account();
-    let limit = if is_subscriber { account.uncharged_limit() } else { account.ceiling() };
-    let is_admitted = server.clients().set_overhead(client.id, bytes, limit);
-    if !is_admitted {
-        account.count_refusal();
-    }
-    is_admitted
-}
-
 /// Notes a reply that is on its way to the client's transport.
 pub(crate) fn note_reply(client: &Client, bytes: usize) {
     client.reply_bytes.fetch_max(bytes, Relaxed);

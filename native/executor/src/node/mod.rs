@@ -18,6 +18,7 @@ pub mod min_replicas;
 pub mod observer;
 pub mod once;
 pub mod opening;
+pub mod overhead;
 pub mod release;
 pub mod server;
 pub mod session;

@@ -615,9 +615,6 @@ struct Registered {
     by_id: BTreeMap<u64, Arc<Client>>,
     /// Number of clients other than those of the embedded API.
     sockets: usize,
-    /// The bytes of [`Clients::set_overhead`] by id, and their sum.
-    overheads: BTreeMap<u64, u64>,
-    overhead_bytes: u64,
 }
 
 impl Clients {
@@ -640,24 +637,10 @@ impl Clients {
         true
     }
 
-    /// Records the memory that the application takes for a client, until that is removed. False if
-    /// the sum for all clients would exceed `limit`.
-    pub fn set_overhead(&self, id: u64, bytes: u64, limit: u64) -> bool {
-        let mut registered = self.registered.lock();
-        let others = registered.overhead_bytes - registered.overheads.get(&id).unwrap_or(&0);
-        let fits = others.saturating_add(bytes) <= limit;
-        if fits && registered.by_id.contains_key(&id) {
-            registered.overheads.insert(id, bytes);
-            registered.overhead_bytes = others + bytes;
-        }
-        fits
-    }
-
     /// Unregisters a client.
     pub fn remove(&self, id: u64) {
         let mut registered = self.registered.lock();
         let Some(client) = registered.by_id.remove(&id) else { return };
-        registered.overhead_bytes -= registered.overheads.remove(&id).unwrap_or(0);
         client.set_watched_keys(0);
         self.input_overflows.fetch_add(client.input_overflowed.load(Relaxed).into(), Relaxed);
         self.output_overflows.fetch_add(client.overflowed.load(Relaxed).into(), Relaxed);

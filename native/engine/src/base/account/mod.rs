@@ -210,12 +210,16 @@ impl Account {
         others <= self.limit().saturating_sub(more).max(MIN_LIMIT_BYTES)
     }
 
-    /// The most that connections may hold without a charge, so that commands keep their minimum.
-    /// It is small while the process is about to run out of memory.
-    pub fn uncharged_limit(&self) -> u64 {
-        let is_short = self.pressure(0) >= Pressure::Critical;
+    /// The most that connections may hold without a charge, once they take `more` bytes. Those that
+    /// are not `essential` leave commands their minimum. Near the process's limit, few are allowed.
+    pub fn uncharged_limit(&self, more: u64, essential: bool) -> u64 {
+        self.note_uncharged(more);
+        let is_short = self.pressure(more) >= Pressure::Critical;
         let left = if is_short { 0 } else { self.left_of(self.available) };
-        left.saturating_sub(MIN_LIMIT_BYTES).max(SMALL_WORK_BYTES)
+        match essential {
+            true => left.max(MIN_LIMIT_BYTES),
+            false => left.saturating_sub(MIN_LIMIT_BYTES).max(SMALL_WORK_BYTES),
+        }
     }
 
     /// How often a command has started again after waiting for memory.

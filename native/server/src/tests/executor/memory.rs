@@ -12,7 +12,7 @@ use ferric_runtime::{sim, thread};
 
 use crate::base::clock::steady_ms;
 use crate::base::progress::Next;
-use crate::node::buffers::admit_client;
+use crate::node::overhead::{Overhead, Overheads};
 use crate::node::session::Session;
 use crate::testing::store::{Store, command, open_with, proceed, text};
 use crate::testing::{encode, local_peer};
@@ -320,22 +320,21 @@ fn http_clients_are_admitted_while_their_processes_fit_in_the_container() {
         options.available_memory = Some(64 << 20);
         options.free_memory = Some(Arc::new(|| FREE.load(Relaxed)));
     });
-    let admit = |is_subscriber: bool| {
-        let session = store.server.connect(local_peer(3)).expect("accepted");
-        // A subscriber's second size replaces its first.
-        let admit = |bytes, kind| admit_client(&store.server, session.client(), bytes, kind);
-        (admit(64 << 10, false) && (!is_subscriber || admit(128 << 10, true))).then_some(session)
-    };
-    let mut subscribers: Vec<Session> = std::iter::from_fn(|| admit(true)).collect();
+    let (account, overheads) = (store.server.engine().account(), Overheads::default());
+    let admit = |is_subscriber| overheads.reserve(account, 128 << 10, is_subscriber);
+    let mut subscribers: Vec<Overhead> = std::iter::from_fn(|| admit(true)).collect();
     assert!((350..=448).contains(&subscribers.len()), "{}", subscribers.len());
-    let others: Vec<Session> = std::iter::from_fn(|| admit(false)).collect();
-    assert!((500..=514).contains(&others.len()), "{}", others.len());
-    assert_eq!(store.server.engine().account().refusals(), 2);
+    let others: Vec<Overhead> = std::iter::from_fn(|| admit(false)).collect();
+    assert!((250..=257).contains(&others.len()), "{}", others.len());
+    assert_eq!(account.refusals(), 2);
     drop(others);
     subscribers.truncate(100);
     assert!(admit(true).is_some());
     FREE.store(15 << 20, Relaxed);
     assert!(admit(true).is_none() && admit(false).is_some());
+    let others: Vec<Overhead> = std::iter::from_fn(|| admit(false)).collect();
+    assert_eq!(subscribers.len() + others.len(), 256);
+    drop(others);
     subscribers.truncate(10);
     assert!(admit(true).is_some());
 }
