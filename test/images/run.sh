@@ -124,7 +124,7 @@ check_stack_trace() {
   local process
   serves_as 10001 "${RESTRICTED[@]}" --security-opt seccomp=deploy/seccomp.json
   process="$(engine inspect --format '{{.State.Pid}}' "$PROJECT")"
-  expect '^#[0-9]+ .* in .*ferric_engine::' \
+  expect '^#[0-9]+ .* in .*ferric_engine(\[[0-9a-f]+\])?::' \
     timeout 120 gdb -batch -p "$process" -ex 'thread apply all backtrace'
   expect '^hello$' inside ferricstore cli GET greeting
   echo "ok: gdb on the host names the server's functions, and the server then continues"
