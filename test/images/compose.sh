@@ -74,6 +74,7 @@ check_supplied() { with_secrets deploy/cluster node1 node2 node3; }
 
 check_sharded() {
   local -x FERRICSTORE_PASSWORD=secret REDISCLI_AUTH=secret FERRICSTORE_COOKIE=another-secret
+  local node
   copy_files .
   quietly compose deploy/sharded up -d
   wait_until "node1 answers" engine exec "$(container_of node1)" ferricstore rpc :ok
@@ -88,12 +89,18 @@ check_sharded() {
   quietly compose deploy/sharded down --timeout 100
   quietly compose deploy/sharded up -d
   await_cluster node{1..6}
+  # A node is ready when its own group has a leader, and may connect to the other group later.
+  for node in node{1..6}; do wait_until "$node reaches both groups" reaches_both_groups "$node"; done
   expect '^"1","2"$' redis --csv MGET a b
   quietly engine exec "$(container_of node1)" ferricstore check /backups/first/group-1
   quietly engine exec "$(container_of node1)" ferricstore cluster remove-group 1 --yes
   quietly compose deploy/sharded stop node{4,5,6}
   expect '^"1","2"$' engine exec "$(container_of node1)" ferricstore cli --csv MGET a b
   echo "ok: deploy/sharded grows, keeps both groups and their backup over down and up, and shrinks"
+}
+
+reaches_both_groups() {
+  [[ "$(engine exec "$(container_of "$1")" ferricstore cli MGET a b 2>&1)" != *CLUSTERDOWN* ]]
 }
 
 check_fresh() {
