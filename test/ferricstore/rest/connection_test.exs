@@ -122,7 +122,9 @@ defmodule FerricStore.REST.ConnectionTest do
       :ok = :gen_tcp.send(socket, "#{method} /subscribe/long HTTP/1.0\r\nhost: localhost\r\n\r\n")
       read_until(socket, "data: subscribe,long,1\n\n")
       for message <- ["first", text, "last"], do: run.(["PUBLISH", "long", message])
-      received = socket |> read_until("last\n\n") |> String.replace(": heartbeat\n\n", "")
+      # The last read can end within a later heartbeat.
+      [events, _heartbeats] = socket |> read_until("last\n\n") |> String.split("last\n\n")
+      received = String.replace(events, ": heartbeat\n\n", "") <> "last\n\n"
       assert received == Enum.map_join(["first", data, "last"], &"data: message,long,#{&1}\n\n")
     end
   end
