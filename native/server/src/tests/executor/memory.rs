@@ -321,6 +321,8 @@ fn http_clients_are_admitted_while_their_processes_fit_in_the_container() {
         options.free_memory = Some(Arc::new(|| FREE.load(Relaxed)));
     });
     let (account, overheads) = (store.server.engine().account(), Overheads::default());
+    // The first measurement of the store's own memory lowers the limits.
+    super::cold::wait_until(&store, |_| account.ceiling() < 88 << 20);
     let admit = |is_subscriber| overheads.reserve(account, 128 << 10, is_subscriber);
     let mut subscribers: Vec<Overhead> = std::iter::from_fn(|| admit(true)).collect();
     assert!((350..=448).contains(&subscribers.len()), "{}", subscribers.len());
