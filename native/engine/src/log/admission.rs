@@ -281,14 +281,21 @@ impl Admission {
         Err(WriteError::Busy)
     }
 
-    /// Lets a new base of `len` bytes wait for the cloud tier as an ordinary write would, but not
-    /// for disk space.
+    /// Whether ordinary writes would wait for the cloud tier before they wait for disk space.
+    pub(crate) fn is_paced_by_uploads(&self) -> bool {
+        self.limit(Tier::Write) < self.spill_limit()
+    }
+
+    /// Waits for the cloud tier as an ordinary write at the log's `position` would, but not for
+    /// disk space. The caller is recognized by `mark`, in place of a length.
     ///
     /// # Errors
     /// `Busy` if the caller is to try again after the next grant.
-    pub(crate) fn await_uploads(&self, len: u64) -> Result<(), WriteError> {
+    pub(crate) fn await_uploads(&self, mark: u64, position: u64) -> Result<(), WriteError> {
         let mut state = self.state.lock();
-        if !state.lacks_headroom || state.upload_queue.take_turn(Tier::Write, len) {
+        let is_used_up = (self.limit(Tier::Write)..self.spill_limit()).contains(&position);
+        if !(state.lacks_headroom || is_used_up) || state.upload_queue.take_turn(Tier::Write, mark)
+        {
             return Ok(());
         }
         self.stalled.store(true, Ordering::Release);

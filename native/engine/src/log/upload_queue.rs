@@ -2,7 +2,8 @@
 //!
 //! Headroom goes to whoever asks first. A large write, or one that takes long to repeat, would lose
 //! that race every time, so each write that has waited may exceed the headroom once. The next
-//! uploads make up for it. The log does not know clients, and recognizes a write by its length.
+//! uploads make up for it. The log does not know clients, and recognizes a write by its length. Work
+//! whose length is not known yet brings a number of its own.
 
 use std::collections::BTreeMap;
 use std::time::Instant;

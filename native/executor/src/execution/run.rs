@@ -52,6 +52,10 @@ pub(crate) fn run_each<'c, 'e, 'a>(
     if !env.in_script && (adds_data || !env.access.is_in_transaction()) {
         env.access.set_adds_data(adds_data);
     }
+    if env.long && adds_data {
+        let client = caller.session.client().id;
+        env.access.await_uploads(client, &mut caller.session.running.has_awaited_uploads)?;
+    }
     if caller.session.running.is_async {
         caller.session.running.is_async =
             stays_async(caller.server.config(), caller.session, caller.entry);

@@ -4,41 +4,14 @@
 //! waited for the uploads while it has new bases, or if compaction were faster than it. So it waits
 //! once, before its first base, and a commit keeps compaction away from the bases that it has.
 
-use super::{Access, Key, Locked};
+use super::uploads::Pacing;
+use super::{Key, Locked};
 use crate::format::address::ChainLocation;
 use crate::format::error::WriteError;
 use crate::format::record::delta::Member;
 use crate::keyspace::chains::ColdValue;
 use crate::keyspace::object::Object;
-use crate::log::{Tier, Write};
 use crate::store::objects::SMALL_IMAGE;
-
-/// Whether the running command's new bases wait for the cloud tier's uploads.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Pacing {
-    /// This is no command. The uploads may be waiting for the engine's own work.
-    Engine,
-    /// Its first base waits.
-    Due,
-    /// It has a new base, so neither further bases nor its write wait.
-    Done,
-}
-
-impl Access<'_> {
-    /// Called before the command's records are appended.
-    #[inline]
-    pub(super) fn pass_if_paced(&self, tier: Tier, writes: &[Write<'_>]) {
-        if self.pacing == Pacing::Done {
-            self.exceed_headroom(tier, writes);
-        }
-    }
-
-    #[cold]
-    fn exceed_headroom(&self, tier: Tier, writes: &[Write<'_>]) {
-        let len = writes.iter().map(Write::total_len).sum::<u64>() + self.label_len();
-        self.core.log.exceed_headroom(tier, len);
-    }
-}
 
 impl Locked<'_, '_> {
     /// Rewrites the value's base if it is stored where no other record may refer to it. A small one
@@ -67,7 +40,7 @@ impl Locked<'_, '_> {
             return Err(WriteError::Full);
         }
         if is_due {
-            core.log.admission.await_uploads(chain.records.bytes())?;
+            core.log.admission.await_uploads(chain.records.bytes(), core.log.position())?;
             self.access.pacing = Pacing::Done;
         }
         chain.is_renewed = self.access.pacing == Pacing::Done;

@@ -60,6 +60,8 @@ pub struct Running {
     attempt_began: Option<Instant>,
     /// Held from a slow attempt that the log has delayed until the command is done.
     slow_write: Option<SlowWrite>,
+    /// See [`Access::await_uploads`](ferric_engine::Access::await_uploads).
+    pub(crate) has_awaited_uploads: bool,
     /// How long the command, or a nested one, has slept.
     slept: Duration,
     /// The command's queue position during CLIENT PAUSE.

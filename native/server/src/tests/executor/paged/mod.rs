@@ -1,6 +1,7 @@
 //! Collections with pages. The tests here use lists and streams.
 
 mod background;
+mod cloud_tier;
 mod cold;
 mod embedded;
 mod fairness;
