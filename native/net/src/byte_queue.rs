@@ -97,6 +97,8 @@ impl ByteQueue {
 
 #[cfg(test)]
 mod tests {
+    use ferric_test_support::in_own_process;
+
     use super::*;
 
     #[test]
@@ -125,18 +127,25 @@ mod tests {
 
     #[test]
     fn the_short_rest_of_a_long_buffer_is_copied() {
-        let mut queue = ByteQueue::default();
-        queue.push_from(&mut vec![0; 16 * CHUNK_BYTES], 14 * CHUNK_BYTES);
-        assert_eq!((queue.len(), queue.chunks[0].capacity()), (2 * CHUNK_BYTES, 2 * CHUNK_BYTES));
+        in_own_process("byte_queue::tests::the_short_rest_of_a_long_buffer_is_copied", || {
+            let mut queue = ByteQueue::default();
+            queue.push_from(&mut vec![0; 16 * CHUNK_BYTES], 14 * CHUNK_BYTES);
+            assert_eq!(
+                (queue.len(), queue.chunks[0].capacity()),
+                (2 * CHUNK_BYTES, 2 * CHUNK_BYTES)
+            );
+        });
     }
 
     #[test]
     fn long_copies_reuse_one_chunk() {
-        let (mut queue, bytes) = (ByteQueue::default(), vec![0; 2 * CHUNK_BYTES]);
-        for _ in 0..3 {
-            queue.push(&bytes);
-            queue.consume(bytes.len());
-        }
-        assert_eq!(pool::bytes(), bytes.len());
+        in_own_process("byte_queue::tests::long_copies_reuse_one_chunk", || {
+            let (mut queue, bytes) = (ByteQueue::default(), vec![0; 2 * CHUNK_BYTES]);
+            for _ in 0..3 {
+                queue.push(&bytes);
+                queue.consume(bytes.len());
+            }
+            assert_eq!(pool::bytes(), bytes.len());
+        });
     }
 }

@@ -2,6 +2,7 @@
 
 mod captured_log;
 pub mod client;
+mod own_process;
 mod ports;
 mod redis;
 mod seeds;
@@ -11,6 +12,7 @@ mod uniform;
 mod waiting;
 
 pub use captured_log::CapturedLog;
+pub use own_process::in_own_process;
 pub use ports::free_port;
 pub use redis::RedisServer;
 pub use seeds::{first_seed, from_env, rounds, seeds};
