@@ -535,6 +535,14 @@ defmodule FerricStore.Native do
   @spec reserve_overhead(store(), pos_integer(), boolean()) :: reference() | nil
   defnif reserve_overhead(store, bytes, subscriber?)
 
+  @doc "Counts a body or reply of a request that holds `own` bytes. False if memory is short."
+  @spec hold_payload(reference(), non_neg_integer(), non_neg_integer()) :: boolean()
+  defnif hold_payload(reservation, bytes, own)
+
+  @doc "Ends `hold_payload/3` for these bytes."
+  @spec release_payload(reference(), non_neg_integer()) :: :ok
+  defnif release_payload(reservation, bytes)
+
   @doc "The bytes that arriving requests may take together, and those of the longest value."
   @spec memory_limits(store()) :: {input :: pos_integer(), value :: pos_integer()}
   defnif memory_limits(store)
@@ -597,7 +605,7 @@ defmodule FerricStore.Native do
   @spec command_keys([binary()]) :: [binary()]
   defnif command_keys(arguments)
 
-  @doc "Whether a command that `call_ahead/3` has sent can change anything."
+  @doc "Whether a command can change any data."
   @spec may_write([binary()]) :: boolean()
   defnif may_write(arguments)
 

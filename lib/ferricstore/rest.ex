@@ -135,7 +135,7 @@ defmodule FerricStore.REST do
       max_connection_buffer_size: Bitwise.bsl(1, 40),
       # Disconnecting all subscribers of a connection but one must not look like a flood of resets.
       max_reset_stream_rate: {2 * @max_streams, 10_000},
-      # Reads of up to 64 KiB each that may arrive before flow control takes effect.
+      # Reads of up to 16 KiB each that may arrive before flow control takes effect.
       active_n: 16
     }
   end

@@ -28,8 +28,10 @@ import random
 import re
 import resource
 import select
+import signal
 import socket
 import sys
+from collections import Counter
 from contextlib import suppress
 from itertools import takewhile
 from pathlib import Path
@@ -258,6 +260,41 @@ def test_idle_http_connections_exhaust_no_memory(node, start, options, path):
     print(f"{len(clients)} connections")
     assert 4 * options.limit < len(clients) < 36 * options.limit
     assert client("SET", "key", "value") == "OK"
+
+
+@pytest.mark.only_with("slow_readers")
+@pytest.mark.parametrize(
+    ("path", "body"),
+    [(b"/get/key", b""), (b"/v1/keys/key", b""), (b"/set/other", b"v" * 60_000)],
+    ids=["reply", "key", "body"],
+)
+def test_a_burst_of_long_http_requests_exhausts_no_memory(node, start, options, path, body):
+    allow_all_files()
+    http_port = free_port()
+    node.configure(http_port=http_port)
+    start()
+    client = node.client()
+    fill_cache(client, options)
+    assert client("SET", "key", "v" * 200_000) == "OK"
+    attempts = (connect_over_http(http_port, b"/get/none") for _ in range(6 * options.limit))
+    sockets = [it.socket for it in takewhile(bool, attempts)]
+    assert len(sockets) > 4 * options.limit
+    request = b"%s %s HTTP/1.1\r\nhost: localhost\r\ncontent-length: %d\r\n\r\n%s"
+    request %= (b"POST" if body else b"GET", path, len(body), body)
+    for it in sockets:
+        while not it.recv(4096).endswith(b"null}"):
+            pass
+    # The stopped server finds all requests at once.
+    node.process.send_signal(signal.SIGSTOP)
+    for it in sockets:
+        it.sendall(request)
+    node.process.send_signal(signal.SIGCONT)
+    statuses = Counter(it.recv(12) for it in sockets)
+    print(statuses)
+    assert b"HTTP/1.1 200" in statuses and set(statuses) <= {b"HTTP/1.1 200", b"HTTP/1.1 503"}
+    for it in sockets:
+        it.close()
+    wait_until("long replies are sent again", lambda: connect_over_http(http_port, b"/get/key"))
 
 
 def fill_cache(client, options):

@@ -66,6 +66,15 @@ defmodule FerricStore.REST.Client do
     end
   end
 
+  @doc "Counts a command or request of the calling process that is refused for lack of memory."
+  @spec count_refusal() :: :ok
+  def count_refusal do
+    case Process.get(__MODULE__) do
+      {{_, _, _, session}, _token, _until} -> Native.count_memory_refusal(session)
+      nil -> :ok
+    end
+  end
+
   @doc "The bytes for all arriving requests and for one value, if the calling process has a session."
   @spec memory_limits() :: {pos_integer(), pos_integer()} | nil
   def memory_limits do

@@ -21,6 +21,8 @@ defmodule FerricStore.REST.Connection do
   @max_head 64 * 1024
   # How long a refused client is given to send its request. It takes memory meanwhile.
   @refusal_ms 100
+  # Idle TLS processes would keep their copies of the last body and response.
+  @tls_options [hibernate_after: 50]
 
   @doc "Whether this Cowboy upgrades to HTTP/2 even if it is told to speak HTTP/1.1 only."
   @spec forces_upgrades?() :: boolean()
@@ -65,8 +67,9 @@ defmodule FerricStore.REST.Connection do
 
     cond do
       credentials = options[:ferric_credentials] ->
-        with {:ok, secured} <-
-               :ssl.handshake(socket, Credentials.options(credentials), options.request_timeout),
+        tls = @tls_options ++ Credentials.options(credentials)
+
+        with {:ok, secured} <- :ssl.handshake(socket, tls, options.request_timeout),
              do: serve({parent, listener, secured, :ranch_ssl}, :cowboy_http, options)
 
       place = leader && leader.() ->
@@ -131,13 +134,25 @@ defmodule FerricStore.REST.Connection do
 
     # Closing a socket with unread input resets it, and the client may then lose the last response.
     transport.setopts(socket, active: false)
+    discard_received()
     discard_input(socket, transport, deadline(options.ferric_linger_ms))
   end
 
   defp discard_input(socket, transport, deadline) do
     with milliseconds when milliseconds > 0 <- remaining(deadline),
-         {:ok, _bytes} <- transport.recv(socket, 0, milliseconds),
-         do: discard_input(socket, transport, deadline)
+         {:ok, bytes} <- transport.recv(socket, 0, milliseconds) do
+      Overhead.discard(byte_size(bytes), 0)
+      discard_input(socket, transport, deadline)
+    end
+  end
+
+  # The body of a request that was refused for lack of memory must not stay while it lingers.
+  defp discard_received do
+    receive do
+      {kind, _socket, _bytes} when kind in [:tcp, :ssl] -> discard_received()
+    after
+      0 -> :erlang.garbage_collect()
+    end
   end
 
   defp deadline(milliseconds), do: System.monotonic_time(:millisecond) + milliseconds

@@ -1,21 +1,22 @@
 defmodule FerricStore.REST.Overhead do
   @moduledoc """
   The memory that the processes of HTTP clients take. A client is refused if it would not fit in the
-  machine or container.
+  machine or container. So is a request, while the bodies and replies of the others fill it.
   """
 
   alias FerricStore.{Native, Store}
+  alias FerricStore.REST.Client
 
   @typedoc "A subscriber or a blocked command also has a connection."
   @type kind :: :connection | :tls_connection | :subscriber | :tls_subscriber | :blocked_command
 
-  # As measured, in KiB. A connection's includes its socket's read buffer. A subscriber's is that in
-  # a burst: all subscribers of a channel grow at once, too fast for the checks of the free memory.
+  # As measured, in KiB. These are the sizes in a burst of requests or messages, in which all
+  # processes grow at once, too fast for the checks of the free memory.
   @kib %{
-    connection: 64,
-    tls_connection: 192,
-    subscriber: 24,
-    tls_subscriber: 96,
+    connection: 72,
+    tls_connection: 256,
+    subscriber: 16,
+    tls_subscriber: 32,
     blocked_command: 32
   }
 
@@ -24,6 +25,9 @@ defmodule FerricStore.REST.Overhead do
 
   @out_of_memory "OOM no memory is left for another HTTP client; " <>
                    "close connections or subscriptions, or add memory"
+
+  @crowded "OOM other requests are using the memory budget, and this one had no effect; " <>
+             "try again, or raise FERRICSTORE_MAX_MEMORY"
 
   @doc "Counts the memory until the calling process ends, if there is enough."
   @spec reserve(Store.name(), kind()) :: :ok | {:error, String.t()}
@@ -40,14 +44,72 @@ defmodule FerricStore.REST.Overhead do
     end
   end
 
+  @doc """
+  Counts a reply from when it arrives, unless it is short. If memory is running out, the reply to a
+  command that can be repeated is replaced by an error.
+  """
+  @spec admit_reply(term(), Native.command()) :: term()
+  def admit_reply(reply, command) do
+    bytes = :erlang.external_size(reply)
+
+    if bytes <= @max_garbage_bytes or hold(bytes) or not repeatable?(command),
+      do: reply,
+      else: refuse()
+  end
+
+  @doc "Counts a part of a body that has `size` bytes with it, unless that is short."
+  @spec admit_body(binary(), non_neg_integer()) :: :ok | {:error, String.t()}
+  def admit_body(part, size) do
+    if size <= @max_garbage_bytes or hold(byte_size(part)), do: :ok, else: refuse()
+  end
+
+  @doc "Counts a response that is about to be sent, as far as its replies have not been."
+  @spec note_response(non_neg_integer()) :: :ok
+  def note_response(bytes) when bytes <= @max_garbage_bytes, do: :ok
+
+  def note_response(bytes) do
+    hold(max(bytes - Process.get({__MODULE__, :held}, 0), 0))
+    :ok
+  end
+
+  @doc "The bytes that were counted since the last call. Pass them to `discard/2` in the end."
+  @spec take_held() :: non_neg_integer()
+  def take_held, do: Process.delete({__MODULE__, :held}) || 0
+
   @doc "Notes bytes that the calling process no longer needs. An idle one would keep them."
-  @spec discard(non_neg_integer()) :: :ok
-  def discard(bytes) do
-    garbage = Process.get({__MODULE__, :garbage}, 0) + bytes
+  @spec discard(non_neg_integer(), held :: non_neg_integer()) :: :ok
+  def discard(bytes, held) do
+    if held > 0, do: Native.release_payload(Process.get({__MODULE__, :reservation}), held)
+    garbage = Process.get({__MODULE__, :garbage}, 0) + max(bytes, held)
     due? = garbage > @max_garbage_bytes
     Process.put({__MODULE__, :garbage}, if(due?, do: 0, else: garbage))
     if due?, do: :erlang.garbage_collect()
     :ok
+  end
+
+  defp hold(bytes) do
+    case Process.get({__MODULE__, :reservation}) do
+      nil ->
+        true
+
+      reservation ->
+        own = Process.get({__MODULE__, :held}, 0)
+        Process.put({__MODULE__, :held}, own + bytes)
+        Native.hold_payload(reservation, bytes, own)
+    end
+  end
+
+  # Reading from a search cursor changes no data, but advances the cursor.
+  defp repeatable?([name | _] = command),
+    do: not Native.may_write(command) and String.upcase(name, :ascii) != "FT.CURSOR"
+
+  defp repeatable?(_json), do: false
+
+  defp refuse do
+    Client.count_refusal()
+    # The reply must not stay in memory until the refusal has been sent.
+    :erlang.garbage_collect()
+    {:error, @crowded}
   end
 
   defp keep(nil), do: {:error, @out_of_memory}

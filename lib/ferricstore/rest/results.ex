@@ -67,11 +67,6 @@ defmodule FerricStore.REST.Results do
     if ends_chunk?, do: results |> end_chunk(size) |> charge(0), else: results
   end
 
-  @doc "Counts a command that is not run because no more results fit."
-  @spec count_refusal(t()) :: :ok
-  def count_refusal(%{place: {_store, _database, _handle, session}}),
-    do: Native.count_memory_refusal(session)
-
   @doc "The array of all results. Their charge passes to the connection."
   @spec finish(t()) :: iodata()
   def finish(results) do

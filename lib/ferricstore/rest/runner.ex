@@ -6,7 +6,7 @@ defmodule FerricStore.REST.Runner do
 
   alias FerricStore.Embedded.Session
   alias FerricStore.Native
-  alias FerricStore.REST.{Client, JSON, Results}
+  alias FerricStore.REST.{Client, JSON, Overhead, Results}
 
   @type outcome :: {:ok, iodata()} | {:error, String.t()}
 
@@ -30,7 +30,10 @@ defmodule FerricStore.REST.Runner do
   @doc "One command."
   @spec one(Session.place(), Native.command(), boolean()) :: outcome()
   def one(place, words, encoded?) do
-    with :ok <- admit(words), do: Results.one(place, Session.reply(place, words), encoded?)
+    with :ok <- admit(words) do
+      reply = place |> Session.reply(words) |> Overhead.admit_reply(words)
+      Results.one(place, reply, encoded?)
+    end
   end
 
   @doc "An enumerable of `t:FerricStore.REST.JSON.command/0`, which wait for the disk together."
@@ -39,8 +42,12 @@ defmodule FerricStore.REST.Runner do
     commands
     |> Stream.chunk_while({[], 0}, &gather/2, &{:cont, Enum.reverse(elem(&1, 0)), {[], 0}})
     |> run_batches(place, encoded?, fn
-      [words], _index -> in_list(Session.call(place, words))
-      batch, _index -> Session.call_ahead(place, batch)
+      [words], _index ->
+        {reply, wait} = Session.call(place, words)
+        {[Overhead.admit_reply(reply, words)], wait}
+
+      batch, _index ->
+        Session.call_ahead(place, batch)
     end)
   end
 
@@ -81,7 +88,7 @@ defmodule FerricStore.REST.Runner do
         error -> {[error], 0}
       end
 
-    if stopped == {:error, @out_of_memory}, do: Results.count_refusal(results)
+    if stopped == {:error, @out_of_memory}, do: Client.count_refusal()
     results = Enum.reduce(replies, results, &Results.add(&2, &1))
     stopped = stopped || stop(command, hd(replies), results)
     state = {results, Session.later(position, wait), stopped}

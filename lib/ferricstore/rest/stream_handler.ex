@@ -13,7 +13,17 @@ defmodule FerricStore.REST.StreamHandler do
   # Without a message now and then, Cowboy would close the connection of a waiting stream.
   @tick_ms 60_000
 
-  defstruct [:stream, :request, :route, :store, :upload, :worker, :tick, used_bytes: 0]
+  defstruct [
+    :stream,
+    :request,
+    :route,
+    :store,
+    :upload,
+    :worker,
+    :tick,
+    used_bytes: 0,
+    held_bytes: 0
+  ]
 
   @typep state :: %__MODULE__{} | {:next, term()} | {:upgrading, map(), map()}
 
@@ -47,7 +57,18 @@ defmodule FerricStore.REST.StreamHandler do
 
   def data(_stream, fin, data, %{upload: %Upload{}, request: %{}} = state) do
     state = %{state | used_bytes: state.used_bytes + byte_size(data)}
-    continue(Upload.data(state.upload, fin, data), state)
+    # A long body has waited for its memory instead.
+    admitted =
+      if state.upload.ticket,
+        do: :ok,
+        else: Overhead.admit_body(data, state.used_bytes)
+
+    state = take_held(state)
+
+    case admitted do
+      :ok -> continue(Upload.data(state.upload, fin, data), state)
+      refusal -> respond(refusal, state)
+    end
   end
 
   def data(_stream, _fin, _data, state), do: {[], state}
@@ -86,7 +107,7 @@ defmodule FerricStore.REST.StreamHandler do
 
   def terminate(_stream, _reason, state) do
     if state.tick, do: Process.cancel_timer(state.tick)
-    Overhead.discard(state.used_bytes)
+    Overhead.discard(state.used_bytes, state.held_bytes)
     if state.upload, do: Upload.finish(state.upload)
   end
 
@@ -210,6 +231,9 @@ defmodule FerricStore.REST.StreamHandler do
 
     body = if request.method == "HEAD", do: "", else: body
     response = {:response, status, Answer.for_version(headers, request), body}
-    {[response, :stop], %{state | request: nil, used_bytes: state.used_bytes + bytes}}
+    Overhead.note_response(bytes)
+    {[response, :stop], take_held(%{state | request: nil, used_bytes: state.used_bytes + bytes})}
   end
+
+  defp take_held(state), do: %{state | held_bytes: state.held_bytes + Overhead.take_held()}
 end

@@ -6,6 +6,8 @@ defmodule FerricStore.Server.Listener do
   alias FerricStore.Server.{Address, ListeningSocket}
 
   @socket_buffers :auto
+  # In a burst, every connection reads this much before any can be refused for lack of memory.
+  @read_bytes 16 * 1024
 
   @doc "Starts a library that only some need; says what to do if the application does not have it."
   @spec start_library(atom(), String.t()) :: :ok | {:error, message :: String.t()}
@@ -38,9 +40,11 @@ defmodule FerricStore.Server.Listener do
     places
     |> Enum.with_index()
     |> Enum.reduce_while({:ok, []}, fn {place, index}, {:ok, specs} ->
+      socket = ListeningSocket.options(place, @socket_buffers)
+
       options = %{
         options
-        | socket_opts: ListeningSocket.options(place, @socket_buffers)
+        | socket_opts: List.keystore(socket, :buffer, 0, {:buffer, @read_bytes})
       }
 
       case try_place(place, @socket_buffers) do

@@ -1,5 +1,6 @@
 //! Runs commands: as bytes for connections, and as terms for the embedded API.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -106,7 +107,7 @@ fn collect_round(env: Env<'_>, client: ResourceArc<Client>) -> NifResult<Term<'_
     Ok(result)
 }
 
-/// Whether a command that may share a round can change anything.
+/// Whether a command can change any data.
 #[rustler::nif]
 fn may_write(command: ListIterator<'_>) -> NifResult<bool> {
     let entry = table::named_by(&arguments(command)?);
@@ -234,9 +235,7 @@ fn charge_bodies(client: ResourceArc<Client>, bytes: usize) -> Atom {
 }
 
 /// Memory that counts for as long as a process refers to this.
-struct Reservation {
-    _overhead: ferric_server::Overhead,
-}
+struct Reservation(AssertUnwindSafe<ferric_server::Overhead>);
 
 #[rustler::resource_impl]
 impl rustler::Resource for Reservation {}
@@ -249,7 +248,20 @@ fn reserve_overhead(
     is_subscriber: bool,
 ) -> Option<ResourceArc<Reservation>> {
     let reserved = store.overheads.reserve(store.server().engine().account(), bytes, is_subscriber);
-    reserved.map(|overhead| ResourceArc::new(Reservation { _overhead: overhead }))
+    reserved.map(|overhead| ResourceArc::new(Reservation(AssertUnwindSafe(overhead))))
+}
+
+/// See [`ferric_server::Overhead::hold`].
+#[rustler::nif]
+fn hold_payload(process: ResourceArc<Reservation>, bytes: u64, own: u64) -> bool {
+    process.0.hold(bytes, own)
+}
+
+/// See [`ferric_server::Overhead::release`].
+#[rustler::nif]
+fn release_payload(process: ResourceArc<Reservation>, bytes: u64) -> Atom {
+    process.0.release(bytes);
+    atoms::ok()
 }
 
 /// The memory account's share for arriving requests, and its longest value.

@@ -7,6 +7,7 @@
 mod background;
 mod gauge;
 mod pressure;
+mod promises;
 #[cfg(test)]
 mod tests;
 mod work;
@@ -98,6 +99,7 @@ pub struct Account {
     queue: background::Queue,
     /// The sum of all [`HeldRecord`]s.
     held_record_bytes: AtomicU64,
+    promises: promises::Promises,
     is_starved: AtomicBool,
     waits: AtomicU64,
     refusals: AtomicU64,
@@ -116,6 +118,7 @@ impl Account {
             gauge: OnceLock::new(),
             queue: background::Queue::default(),
             held_record_bytes: AtomicU64::new(0),
+            promises: promises::Promises::default(),
             is_starved: AtomicBool::new(false),
             waits: 0.into(),
             refusals: 0.into(),
@@ -214,12 +217,16 @@ impl Account {
     /// are not `essential` leave commands their minimum. Near the process's limit, few are allowed.
     pub fn uncharged_limit(&self, more: u64, essential: bool) -> u64 {
         self.note_uncharged(more);
-        let is_short = self.pressure(more) >= Pressure::Critical;
-        let left = if is_short { 0 } else { self.left_of(self.available) };
+        let left = if self.keeps_reserve(more) { self.left_of(self.available) } else { 0 };
         match essential {
             true => left.max(MIN_LIMIT_BYTES),
             false => left.saturating_sub(MIN_LIMIT_BYTES).max(SMALL_WORK_BYTES),
         }
+    }
+
+    /// Whether the process can take `more` bytes without using its reserve.
+    pub fn keeps_reserve(&self, more: u64) -> bool {
+        self.pressure(more) < Pressure::Critical
     }
 
     /// How often a command has started again after waiting for memory.
@@ -289,7 +296,7 @@ impl Account {
     }
 
     /// Notes that the process has grown by bytes that have no charge.
-    pub(crate) fn note_uncharged(&self, bytes: u64) {
+    pub fn note_uncharged(&self, bytes: u64) {
         self.gauge.get().inspect(|gauge| gauge.note_change(0, bytes));
     }
 

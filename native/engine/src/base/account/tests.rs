@@ -394,3 +394,19 @@ fn uploads_get_no_share_of_the_reserve() {
     let shares = [21, 19].map(|mebibytes| measured(mebibytes).0.free_input_share());
     assert_eq!(shares, [31 * MIB, 0]);
 }
+
+#[test]
+fn a_budget_gives_way_to_promises_and_returns_only_into_free_memory() {
+    static FREE: AtomicU64 = AtomicU64::new(30 * MIB);
+    let account = Account::new(64 * MIB, Some(80 * MIB));
+    account.measure_with(Arc::new(|| FREE.load(Relaxed)));
+    let round = |change_mib: i64, free_mib| {
+        FREE.store(free_mib * MIB, Relaxed);
+        account.promise(change_mib << 20);
+        account.note_round(64 * MIB, 0, 16 * MIB);
+        account.budget_beside_promises(64 * MIB, 16 * MIB).map(|bytes| bytes / MIB)
+    };
+    assert_eq!([round(40, 30), round(20, 30), round(60, 30)], [None, Some(44), Some(16)]);
+    assert_eq!([round(-120, 30), round(0, 50), round(0, 30)], [Some(16), Some(26), Some(26)]);
+    assert_eq!([round(0, 88), round(0, 30)], [None, None]);
+}

@@ -50,7 +50,8 @@ impl Residency {
     /// Adapts the budget to the rest of the process, given the store's `resident` bytes.
     pub(crate) fn give_way(&self, resident: u64) {
         if let Some(affordable) = &self.affordable {
-            self.memory.set_affordable(affordable(resident));
+            let left = self.account.budget_beside_promises(self.memory.configured(), resident);
+            self.memory.set_affordable(affordable(resident).min(left.unwrap_or(u64::MAX)));
         }
     }
 

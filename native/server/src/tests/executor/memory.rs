@@ -342,6 +342,34 @@ fn http_clients_are_admitted_while_their_processes_fit_in_the_container() {
 }
 
 #[test]
+fn http_payloads_have_room_while_they_are_few_or_all_can_be_copied() {
+    const M: u64 = 1 << 20;
+    let store = open_with(SimIo::new(), |options| options.free_memory = Some(Arc::new(|| 30 * M)));
+    let (account, overheads) = (store.server.engine().account(), Overheads::default());
+    let [first, second] = [(); 2].map(|()| overheads.reserve(account, 1, false).expect("room"));
+    assert!(first.hold(20 * M, 0) && first.hold(M, 20 * M));
+    assert!(!second.hold(M, 0));
+    first.release(15 * M);
+    assert!(second.hold(3 * M, M) && !second.hold(M, 4 * M));
+    drop(first);
+    assert!(second.hold(20 * M, 5 * M));
+}
+
+#[test]
+fn the_caches_leave_room_for_the_growth_of_http_connections() {
+    let store = open_with(SimIo::new(), |options| {
+        options.max_memory = 64 << 20;
+        options.available_memory = Some(80 << 20);
+        options.affordable_memory = Some(Arc::new(|_| u64::MAX));
+    });
+    let (account, overheads) = (store.server.engine().account(), Overheads::default());
+    for (connections_mib, budget_mib) in [(60, 44), (30, 64), (90, 16), (0, 64)] {
+        let _connections = overheads.reserve(account, connections_mib << 20, false).expect("room");
+        super::cold::wait_until(&store, |_| account.budget() == budget_mib << 20);
+    }
+}
+
+#[test]
 fn the_subscribers_of_one_channel_take_turns_in_checking_the_free_memory() {
     static FREE: AtomicU64 = AtomicU64::new(12 << 20);
     let store = open_with(SimIo::new(), |options| {
