@@ -355,6 +355,8 @@ mod tests {
     fn a_short_record_that_expands_to_a_large_one_is_left_to_a_fetch_thread() {
         const ADDRESS: u64 = 4096;
         let engine = Engine::open(Options::new("/store", Arc::new(SimIo::new()))).expect("open");
+        // A shard that a background thread has locked would leave both to a fetch thread.
+        engine.close().expect("close");
         let is_delivered = |raw_len| {
             let mut compressor = Compressor::new(Compression::Lz4).expect("a compressor");
             let value = compressor.compress(&vec![b'x'; raw_len]).expect("compressible");
