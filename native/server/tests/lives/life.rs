@@ -401,6 +401,9 @@ impl Life<'_> {
                 self.allow(reply);
             }
         }
+        if self.rng.bool() {
+            self.write(Change::RebuildGrown);
+        }
         self.sync();
         self.note_sequence();
         clock::pass(1001);

@@ -68,6 +68,8 @@ pub enum Write {
     Delete(Vec<Key>),
     Rename(Key, Key),
     Copy(Key, Key),
+    /// Replaces a set or sorted set by a union of only itself.
+    Rebuild(Key),
     Expire(Key, Option<u64>),
     ExpireField(Key, usize, u64),
     Flush(u8),
@@ -150,6 +152,14 @@ impl State {
                 self.values.insert(to, Arc::clone(&self.values[&from]));
                 let line = format!("COPY {} {} DB {} REPLACE", from.name(), to.name(), to.db);
                 (from.db, words(&line))
+            }
+            Write::Rebuild(key) => {
+                self.value_mut(key).expiry_ms = None;
+                let line = match key.kind {
+                    Kind::Set => format!("SUNIONSTORE {0} {0}", key.name()),
+                    _ => format!("ZUNIONSTORE {0} 1 {0}", key.name()),
+                };
+                (key.db, words(&line))
             }
             Write::Expire(key, expiry_ms) => {
                 self.value_mut(key).expiry_ms = expiry_ms;

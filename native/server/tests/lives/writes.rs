@@ -87,6 +87,10 @@ impl Writes<'_> {
             }
             Change::Expire => self.expire()?,
             Change::Grow => self.grow()?,
+            Change::RebuildGrown => {
+                let key = self.growing().filter(|key| key.kind != Kind::Hash)?;
+                return Some(vec![Write::Rebuild(key), self.set_small()]);
+            }
             Change::DeleteGrown => Write::Delete(vec![self.growing()?]),
         }])
     }

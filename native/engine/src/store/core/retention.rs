@@ -8,6 +8,7 @@ use ferric_runtime::sync::Mutex;
 
 use super::Core;
 use crate::Lsn;
+use crate::base::probe::broken;
 use crate::store::access::Access;
 use crate::store::options::Options;
 use crate::store::pins::Pins;
@@ -123,7 +124,9 @@ impl Core {
         // A follower keeps what its leader keeps.
         let ask = || {
             let mut access = Access::new(self, self.time.now_ms());
-            access.ignore_reservations();
+            if !broken!("compaction waits for a transaction's reservation") {
+                access.ignore_reservations();
+            }
             observer.needs_log_from(&mut access)
         };
         let preferred = leads.then(ask).flatten().unwrap_or(Lsn::MAX);
