@@ -4,7 +4,7 @@ use ferric_commands::field_expiry::FieldExpiry;
 use ferric_commands::limits::Limits;
 use ferric_commands::lookup_counters::LookupCounters;
 use ferric_commands::notifications::Events;
-use ferric_commands::table::Flag;
+use ferric_commands::table::{Flag, keys_of};
 use ferric_commands::{Args, Outcome, Prepared};
 use ferric_engine::Access;
 use ferric_resp::Encoder;
@@ -53,8 +53,7 @@ pub(crate) fn run_each<'c, 'e, 'a>(
         env.access.set_adds_data(adds_data);
     }
     if env.long && adds_data {
-        let client = caller.session.client().id;
-        env.access.await_uploads(client, &mut caller.session.running.has_awaited_uploads)?;
+        await_uploads(env.access, caller, args)?;
     }
     if caller.session.running.is_async {
         caller.session.running.is_async =
@@ -78,6 +77,20 @@ pub(crate) fn run_each<'c, 'e, 'a>(
         // A container has no handler. Admission rejects calls of it.
         None => Ok(()),
     }
+}
+
+/// Lets a long command wait for the cloud tier, unless it only reads, as `SORT` without `STORE` does.
+#[cold]
+fn await_uploads(access: &mut Access<'_>, caller: &mut Invocation<'_>, args: Args<'_>) -> Outcome {
+    let only_reads = caller.entry.has(Flag::MovableKeys)
+        && keys_of(caller.entry, args)
+            .is_ok_and(|keys| keys.iter().all(|key| key.flags.contains(&"RO")));
+    let client = caller.session.client().id;
+    let has_waited = &mut caller.session.running.has_awaited_uploads;
+    if *has_waited || !only_reads {
+        access.await_uploads(client, has_waited)?;
+    }
+    Ok(())
 }
 
 /// The part of a command's context that comes from its caller.

@@ -19,20 +19,20 @@ pub(super) enum Pacing {
 }
 
 impl Access<'_> {
-    /// Lets a long command of this client wait before its work, unless it `has_waited` in an
-    /// earlier run. Call it after [`Access::set_adds_data`].
+    /// Lets a long command wait before its work, unless it `has_waited` in an earlier run. It is
+    /// recognized by `id`, such as its client's. Call this after [`Access::set_adds_data`].
     ///
     /// # Errors
     /// `Busy` if the command is to run again after the next grant.
     #[cold]
-    pub fn await_uploads(&mut self, client: u64, has_waited: &mut bool) -> Result<(), WriteError> {
+    pub fn await_uploads(&mut self, id: u64, has_waited: &mut bool) -> Result<(), WriteError> {
         let log = &self.core.log;
         if !*has_waited {
             if !log.admission.is_paced_by_uploads() {
                 return Ok(());
             }
             // No write has such a length.
-            log.admission.await_uploads(!client, log.position())?;
+            log.admission.await_uploads(!id, log.position())?;
             *has_waited = true;
         }
         self.pacing = Pacing::Done;

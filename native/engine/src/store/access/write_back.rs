@@ -2,6 +2,7 @@
 
 use smallvec::SmallVec;
 
+use super::uploads::Pacing;
 use super::{Access, Key, Locked, Op};
 use crate::format::error::{ReadError, WriteError};
 use crate::format::meta::Meta;
@@ -62,6 +63,9 @@ impl<'e> Locked<'_, 'e> {
         let mut draft = Draft::new(self.access.core, key.bytes, root, 0)?;
         // A command that removes elements must work on a full disk.
         draft.tier = self.access.tier;
+        if self.access.pacing == Pacing::Done {
+            draft.begin_turn();
+        }
         Ok(draft)
     }
 

@@ -24,6 +24,10 @@ use crate::store::core::Core;
 
 /// Bytes of pages that are logged per hold of the shard's lock.
 const BATCH_BYTES: usize = 256 << 10;
+/// After a wait for the cloud tier it logs this many bytes, or segments if those are fewer. With
+/// one batch for each wait, large writes of other clients would keep its keys reserved for minutes.
+const TURN_BYTES: u64 = 8 << 20;
+const TURN_SEGMENTS: u64 = 4;
 /// See [`Draft::with_bounded_wait`].
 const MAX_SPACE_WAIT: Duration = Duration::from_millis(500);
 
@@ -51,6 +55,8 @@ pub struct Draft<'e> {
     pub(crate) tier: Tier,
     /// How much longer it may wait for compaction to free space; `None` for as long as any write.
     wait_left: Cell<Option<Duration>>,
+    /// How many more bytes it may log before it waits for the cloud tier.
+    turn_left: Cell<u64>,
 }
 
 impl<'e> Draft<'e> {
@@ -80,6 +86,7 @@ impl<'e> Draft<'e> {
             logged_bytes: Cell::new(0),
             tier,
             wait_left: Cell::new(None),
+            turn_left: Cell::new(0),
         })
     }
 
@@ -88,6 +95,20 @@ impl<'e> Draft<'e> {
     pub(crate) fn with_bounded_wait(self) -> Draft<'e> {
         self.wait_left.set(Some(MAX_SPACE_WAIT));
         self
+    }
+
+    /// Lets it log some pages without waiting for the cloud tier.
+    pub(crate) fn begin_turn(&self) {
+        self.turn_left.set(TURN_BYTES.min(TURN_SEGMENTS * self.core.log.segments.size()));
+    }
+
+    fn await_turn(&self, access: &mut Access<'_>) -> Result<(), WriteError> {
+        let mut has_turn = self.turn_left.get() > 0;
+        access.await_uploads(self.family, &mut has_turn)?;
+        if has_turn && self.turn_left.get() == 0 {
+            self.begin_turn();
+        }
+        Ok(())
     }
 
     /// The value so far.
@@ -260,6 +281,9 @@ impl<'e> Draft<'e> {
         limit_undurable(core)?;
         self.retrying(|access| {
             access.tier = self.tier;
+            if self.tier == Tier::Write {
+                self.await_turn(access)?;
+            }
             let op = |&(name, value)| {
                 let key = access.key(core.page_space(), self.shard, name);
                 match value {
@@ -272,6 +296,8 @@ impl<'e> Draft<'e> {
             let size = &core.keyspace.sizes()[usize::from(self.shard)];
             let before = size.bytes();
             locked.write(&ops)?;
+            let bytes = records.iter().filter_map(|(_, value)| *value).map(|it| it.len() as u64);
+            self.turn_left.set(self.turn_left.get().saturating_sub(bytes.sum()));
             self.set_logged_bytes((self.logged_bytes.get() + size.bytes()).saturating_sub(before));
             Ok(())
         })

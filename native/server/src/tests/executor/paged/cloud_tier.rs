@@ -1,14 +1,15 @@
 //! Long writes at the cloud tier's local limit, beside clients that take all headroom.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use fastrand::Rng;
 use ferric_bucket::SimulatedBucket;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{CloudOptions, CloudTier, Options};
+use ferric_runtime::channel::recv;
 use ferric_runtime::{sim, thread};
 use ferric_test_support::wait_until;
 
@@ -108,4 +109,27 @@ fn a_result_whose_length_keeps_changing_gets_its_turn() {
     for lines in [PLAIN, TRANSACTION, SCRIPT] {
         store_union(0, lines);
     }
+}
+
+#[test]
+fn a_long_sort_without_a_destination_does_not_wait() {
+    let _simulation = sim::Simulation::start(1);
+    let mut store = Store::open_with((SimIo::new(), "store"), 0, 64 << 20, 0, with_tier);
+    store.number(&format!("RPUSH list{}", " 1".repeat(20_000)));
+    // Stalls the maintenance thread, so that writers get no further headroom.
+    let (resume, is_resumed) = mpsc::channel::<()>();
+    store.engine().checkpoint(Box::new(move |_| _ = recv(&is_resumed)));
+    let (fixture, mut rng) = (&store.fixture, Rng::with_seed(1));
+    let waits = |line: &str| {
+        let mut session = fixture.server.connect(local_peer(1)).expect("accepted");
+        store.engine().sweep_now();
+        let progress = fixture.server.execute(&mut session, &command(line), &mut Vec::new(), true);
+        fixture.wait_until_durable(progress.wait);
+        progress.next == Next::Busy
+    };
+    assert!((0..OTHER_WRITES).any(|n| waits(&format!("SET {n} {}", text(&mut rng, 20_000)))));
+    assert!((0..OTHER_WRITES * 10).any(|n| waits(&format!("SET {n} {n:0100}"))));
+    store.engine().sweep_now();
+    assert!(waits("SORT list STORE sorted") && !waits("SORT list"));
+    drop(resume);
 }
