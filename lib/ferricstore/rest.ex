@@ -136,7 +136,7 @@ defmodule FerricStore.REST do
       # Disconnecting all subscribers of a connection but one must not look like a flood of resets.
       max_reset_stream_rate: {2 * @max_streams, 10_000},
       # Reads of up to 16 KiB each that may arrive before flow control takes effect.
-      active_n: 16
+      active_n: 2
     }
   end
 

@@ -24,6 +24,7 @@ ends with status 77, having tested nothing, without them.
                                                        clients forced across them
 """
 
+import json
 import random
 import re
 import resource
@@ -32,7 +33,8 @@ import signal
 import socket
 import sys
 from collections import Counter
-from contextlib import suppress
+from contextlib import closing, suppress
+from http.client import HTTPConnection
 from itertools import takewhile
 from pathlib import Path
 
@@ -265,8 +267,14 @@ def test_idle_http_connections_exhaust_no_memory(node, start, options, path):
 @pytest.mark.only_with("slow_readers")
 @pytest.mark.parametrize(
     ("path", "body"),
-    [(b"/get/key", b""), (b"/v1/keys/key", b""), (b"/set/other", b"v" * 60_000)],
-    ids=["reply", "key", "body"],
+    [
+        pytest.param(b"/get/key", b"", id="read"),
+        pytest.param(b"/v1/keys/key", b"", id="key"),
+        pytest.param(b"/getex/key", b"", id="write"),
+        pytest.param(b"/multi-exec", b'[["GET","key"]]', id="transaction"),
+        pytest.param(b"/set/other", b"v" * 60_000, id="body"),
+        pytest.param(b"/set/other", b"v" * 100_000, id="body-that-waits"),
+    ],
 )
 def test_a_burst_of_long_http_requests_exhausts_no_memory(node, start, options, path, body):
     allow_all_files()
@@ -294,6 +302,49 @@ def test_a_burst_of_long_http_requests_exhausts_no_memory(node, start, options, 
     assert b"HTTP/1.1 200" in statuses and set(statuses) <= {b"HTTP/1.1 200", b"HTTP/1.1 503"}
     for it in sockets:
         it.close()
+    wait_until("long replies are sent again", lambda: connect_over_http(http_port, b"/get/key"))
+
+
+@pytest.mark.only_with("slow_readers")
+def test_an_http_pipeline_ends_at_a_read_that_is_refused(node, group, start, options):
+    http_port = free_port()
+    node.configure(http_port=http_port)
+    start()
+    client = node.client()
+    assert client("SET", "key", "v" * 20_000) == "OK"
+    writers = [connect_over_http(http_port, b"/get/none") for _ in range(200)]
+    unfinished = b"POST /set/other HTTP/1.1\r\nhost: localhost\r\ncontent-length: 60001\r\n\r\n"
+    before = group.unreclaimable()
+    for writer in writers:
+        writer.socket.sendall(unfinished + b"v" * 60_000)
+    wait_until("the bodies have arrived", lambda: group.unreclaimable() > before + (9 << 20))
+    group.limit.write_text(str(group.unreclaimable() + group.kernel_bytes() + (32 << 20)))
+
+    def send_pipeline():
+        with closing(HTTPConnection("127.0.0.1", http_port, timeout=TIMEOUT_S)) as connection:
+            connection.request("POST", "/pipeline", '[["GET","key"],["INCR","runs"]]')
+            return [next(iter(it)) for it in json.load(connection.getresponse())]
+
+    wait_until("the memory is full", lambda: not connect_over_http(http_port, b"/get/key"))
+    assert send_pipeline() == ["error", "error"] and client("GET", "runs") is None
+    for writer in writers:
+        writer.socket.close()
+    wait_until("pipelines run again", lambda: send_pipeline() == ["result", "result"])
+
+
+@pytest.mark.only_with("slow_readers")
+def test_http_clients_that_do_not_read_exhaust_no_memory(node, start, options):
+    http_port = free_port()
+    node.configure(http_port=http_port)
+    start()
+    client = node.client()
+    fill_cache(client, options)
+    assert client("SET", "key", "v" * 1_000_000) == "OK"
+    attempts = (connect_over_http(http_port, b"/get/key") for _ in range(2 * options.limit))
+    readers = list(takewhile(bool, attempts))
+    assert 10 < len(readers) < 2 * options.limit
+    for reader in readers:
+        reader.socket.close()
     wait_until("long replies are sent again", lambda: connect_over_http(http_port, b"/get/key"))
 
 
@@ -333,6 +384,7 @@ def subscribe_over_http(port, channel):
 def connect_over_http(port, path):
     """The client, or None if the server has no memory for it."""
     client = wait_until("HTTP is served", lambda: Client(port))
+    client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 64 << 10)
     client.socket.sendall(b"GET %s HTTP/1.1\r\nhost: localhost\r\n\r\n" % path)
     status = client.socket.recv(12)
     assert status in (b"HTTP/1.1 200", b"HTTP/1.1 503")

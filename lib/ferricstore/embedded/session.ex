@@ -58,16 +58,16 @@ defmodule FerricStore.Embedded.Session do
 
   @doc "The same in an open session."
   @spec reply(place(), Native.command()) :: term()
-  def reply(place, arguments) do
-    case call(place, arguments) do
-      {reply, 0} ->
-        reply
+  def reply(place, arguments), do: confirm(call(place, arguments), place, arguments)
 
-      {reply, position} ->
-        case await_reply(place, arguments, reply, position) do
-          :ok -> reply
-          error -> unconfirmed(error, place, arguments)
-        end
+  @doc "The reply of `call/2`, once it is durable."
+  @spec confirm({term(), Native.wait()}, place(), Native.command()) :: term()
+  def confirm({reply, 0}, _place, _arguments), do: reply
+
+  def confirm({reply, position}, place, arguments) do
+    case await_reply(place, arguments, reply, position) do
+      :ok -> reply
+      error -> unconfirmed(error, place, arguments)
     end
   end
 

@@ -54,14 +54,14 @@ defmodule FerricStore.REST.Idempotency do
   end
 
   defp call(place, once, command) when is_list(command),
-    do: Session.call(place, Once.wrap(once, command))
+    do: Runner.call(place, Once.wrap(once, command))
 
   defp call(place, once, command), do: {alone(place, once, command), 0}
 
   defp reply(place, once, command) do
     with :ok <- Runner.admit(command) do
       if is_list(command),
-        do: Session.reply(place, Once.wrap(once, command)),
+        do: Runner.reply(place, Once.wrap(once, command)),
         else: alone(place, once, command)
     end
   end

@@ -15,7 +15,7 @@ defmodule FerricStore.REST.KeyHandler do
 
   alias FerricStore.Embedded.{Once, Session}
   alias FerricStore.Native
-  alias FerricStore.REST.{Answer, Client, Idempotency, JSON, Overhead, Request, Runner}
+  alias FerricStore.REST.{Answer, Client, Idempotency, JSON, Request, Runner}
 
   # So often a change is tried again that somebody else's has crossed.
   @attempts 10
@@ -85,8 +85,7 @@ defmodule FerricStore.REST.KeyHandler do
         nil
 
       type ->
-        command = reading(type, key)
-        value = place |> Session.reply(command) |> Overhead.admit_reply(command)
+        value = Runner.reply(place, reading(type, key))
 
         with ttl when is_integer(ttl) and ttl >= -1 <- Session.reply(place, ["PTTL", key]),
              kind when is_binary(kind) <- represent(type, value) do

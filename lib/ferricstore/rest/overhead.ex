@@ -26,8 +26,8 @@ defmodule FerricStore.REST.Overhead do
   @out_of_memory "OOM no memory is left for another HTTP client; " <>
                    "close connections or subscriptions, or add memory"
 
-  @crowded "OOM other requests are using the memory budget, and this one had no effect; " <>
-             "try again, or raise FERRICSTORE_MAX_MEMORY"
+  @crowded "OOM other requests over HTTP fill the memory, so this command was not run; " <>
+             "try again, or add memory"
 
   @doc "Counts the memory until the calling process ends, if there is enough."
   @spec reserve(Store.name(), kind()) :: :ok | {:error, String.t()}
@@ -44,23 +44,45 @@ defmodule FerricStore.REST.Overhead do
     end
   end
 
+  @doc "Whether another long reply would fit."
+  @spec room?() :: boolean()
+  def room?, do: hold(0)
+
   @doc """
-  Counts a reply from when it arrives, unless it is short. If memory is running out, the reply to a
-  command that can be repeated is replaced by an error.
+  Counts a reply from when it arrives, unless it is short. If memory is running out and `droppable?`
+  returns true, it is replaced by an error.
   """
-  @spec admit_reply(term(), Native.command()) :: term()
-  def admit_reply(reply, command) do
+  @spec admit_reply(term(), (() -> boolean())) :: term()
+  def admit_reply(reply, droppable?) do
     bytes = :erlang.external_size(reply)
 
-    if bytes <= @max_garbage_bytes or hold(bytes) or not repeatable?(command),
-      do: reply,
-      else: refuse()
+    if bytes <= @max_garbage_bytes or hold(bytes) or not droppable?.() do
+      reply
+    else
+      Native.release_payload(Process.get({__MODULE__, :reservation}), bytes)
+      Process.put({__MODULE__, :held}, Process.get({__MODULE__, :held}) - bytes)
+      # The reply must not stay in memory until the refusal has been sent.
+      :erlang.garbage_collect()
+      refuse()
+    end
   end
+
+  @doc "Counts a refusal for lack of room, and returns its error."
+  @spec refuse() :: {:error, String.t()}
+  def refuse do
+    Client.count_refusal()
+    {:error, @crowded}
+  end
+
+  @doc "Whether a reply is that error."
+  @spec refusal?(term()) :: boolean()
+  def refusal?(reply), do: reply == {:error, @crowded}
 
   @doc "Counts a part of a body that has `size` bytes with it, unless that is short."
   @spec admit_body(binary(), non_neg_integer()) :: :ok | {:error, String.t()}
   def admit_body(part, size) do
-    if size <= @max_garbage_bytes or hold(byte_size(part)), do: :ok, else: refuse()
+    # A binary that is appended to takes up to twice its size.
+    if size <= @max_garbage_bytes or hold(2 * byte_size(part)), do: :ok, else: refuse()
   end
 
   @doc "Counts a response that is about to be sent, as far as its replies have not been."
@@ -87,6 +109,15 @@ defmodule FerricStore.REST.Overhead do
     :ok
   end
 
+  @doc "Frees a request's body when the caller next waits. Until then Cowboy still refers to it."
+  @spec discard_body(non_neg_integer()) :: :ok
+  def discard_body(bytes) when bytes <= @max_garbage_bytes, do: :ok
+
+  def discard_body(_bytes) do
+    spawn(:erlang, :garbage_collect, [self()])
+    :ok
+  end
+
   defp hold(bytes) do
     case Process.get({__MODULE__, :reservation}) do
       nil ->
@@ -94,22 +125,9 @@ defmodule FerricStore.REST.Overhead do
 
       reservation ->
         own = Process.get({__MODULE__, :held}, 0)
-        Process.put({__MODULE__, :held}, own + bytes)
+        if bytes > 0, do: Process.put({__MODULE__, :held}, own + bytes)
         Native.hold_payload(reservation, bytes, own)
     end
-  end
-
-  # Reading from a search cursor changes no data, but advances the cursor.
-  defp repeatable?([name | _] = command),
-    do: not Native.may_write(command) and String.upcase(name, :ascii) != "FT.CURSOR"
-
-  defp repeatable?(_json), do: false
-
-  defp refuse do
-    Client.count_refusal()
-    # The reply must not stay in memory until the refusal has been sent.
-    :erlang.garbage_collect()
-    {:error, @crowded}
   end
 
   defp keep(nil), do: {:error, @out_of_memory}

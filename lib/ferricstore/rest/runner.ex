@@ -30,11 +30,32 @@ defmodule FerricStore.REST.Runner do
   @doc "One command."
   @spec one(Session.place(), Native.command(), boolean()) :: outcome()
   def one(place, words, encoded?) do
-    with :ok <- admit(words) do
-      reply = place |> Session.reply(words) |> Overhead.admit_reply(words)
-      Results.one(place, reply, encoded?)
+    with :ok <- admit(words), do: Results.one(place, reply(place, words), encoded?)
+  end
+
+  @doc "`Session.reply/2`, unless memory has no room for the reply."
+  @spec reply(Session.place(), Native.command()) :: term()
+  def reply(place, words), do: place |> call(words) |> Session.confirm(place, words)
+
+  @doc """
+  The same for `Session.call/2`. A read is refused once its reply is known to be long. Another
+  command is refused before it runs, because its reply may be the only copy of what it has removed.
+  """
+  @spec call(Session.place(), Native.command()) :: {term(), Native.wait()}
+  def call(place, words) do
+    if Overhead.room?() or short_write?(words) or repeatable?(words) do
+      {reply, wait} = Session.call(place, words)
+      {Overhead.admit_reply(reply, fn -> repeatable?(words) end), wait}
+    else
+      {Overhead.refuse(), 0}
     end
   end
+
+  # Reading from a search cursor changes no data, but advances the cursor.
+  defp repeatable?([name | _] = words),
+    do: not Native.may_write(words) and upper(name) != "FT.CURSOR"
+
+  defp repeatable?(_json), do: false
 
   @doc "An enumerable of `t:FerricStore.REST.JSON.command/0`, which wait for the disk together."
   @spec pipeline(Session.place(), Enumerable.t(), boolean()) :: outcome()
@@ -42,12 +63,8 @@ defmodule FerricStore.REST.Runner do
     commands
     |> Stream.chunk_while({[], 0}, &gather/2, &{:cont, Enum.reverse(elem(&1, 0)), {[], 0}})
     |> run_batches(place, encoded?, fn
-      [words], _index ->
-        {reply, wait} = Session.call(place, words)
-        {[Overhead.admit_reply(reply, words)], wait}
-
-      batch, _index ->
-        Session.call_ahead(place, batch)
+      [words], _index -> in_list(call(place, words))
+      batch, _index -> Session.call_ahead(place, batch)
     end)
   end
 
@@ -128,12 +145,15 @@ defmodule FerricStore.REST.Runner do
   @spec together(Session.place(), Enumerable.t()) :: [term()] | {:error, String.t()} | nil
   def together(place, commands) do
     outcome =
-      with :ok <- Session.reply(place, ["MULTI"]),
+      with true <- Overhead.room?() or Enum.all?(commands, &short_write?/1) || Overhead.refuse(),
+           :ok <- Session.reply(place, ["MULTI"]),
            nil <-
              commands
              |> Stream.map(&Session.reply(place, &1))
              |> Enum.find(&match?({:error, _}, &1)),
-           do: Session.reply(place, ["EXEC"])
+           {replies, wait} = Session.call(place, ["EXEC"]),
+           replies = Overhead.admit_reply(replies, fn -> false end),
+           do: Session.confirm({replies, wait}, place, ["EXEC"])
 
     # DISCARD may be refused as well, and the next request must not find a transaction open.
     if match?({:error, _message}, outcome), do: Client.close()
@@ -148,7 +168,7 @@ defmodule FerricStore.REST.Runner do
     do: {:error, "ERR not run: it is meant for another database, and HTTP has only database 0"}
 
   defp stop(_command, _reply, %{fits?: false}), do: {:error, @out_of_memory}
-  defp stop(_command, _reply, _results), do: nil
+  defp stop(_command, reply, _results), do: if(Overhead.refusal?(reply), do: reply)
 
   @doc "Refuses what cannot be run over HTTP."
   @spec admit(JSON.command()) :: :ok | {:error, String.t()}

@@ -57,9 +57,9 @@ defmodule FerricStore.REST.StreamHandler do
 
   def data(_stream, fin, data, %{upload: %Upload{}, request: %{}} = state) do
     state = %{state | used_bytes: state.used_bytes + byte_size(data)}
-    # A long body has waited for its memory instead.
+    # A client sends the beginning of a long body while that still waits for its memory.
     admitted =
-      if state.upload.ticket,
+      if Upload.granted?(state.upload),
         do: :ok,
         else: Overhead.admit_body(data, state.used_bytes)
 
@@ -108,7 +108,11 @@ defmodule FerricStore.REST.StreamHandler do
   def terminate(_stream, _reason, state) do
     if state.tick, do: Process.cancel_timer(state.tick)
     Overhead.discard(state.used_bytes, state.held_bytes)
-    if state.upload, do: Upload.finish(state.upload)
+
+    if state.upload do
+      Upload.finish(state.upload)
+      Overhead.discard_body(state.used_bytes)
+    end
   end
 
   @doc false

@@ -49,6 +49,10 @@ defmodule FerricStore.REST.Upload do
     end
   end
 
+  @doc "Whether the body has a reservation that no longer waits."
+  @spec granted?(t()) :: boolean()
+  def granted?(upload), do: match?({:read_timeout, _timer}, upload.timer)
+
   @doc "Takes the next part of the body."
   @spec data(t(), :fin | :nofin, binary()) :: step()
   def data(upload, fin, data) do
@@ -79,8 +83,6 @@ defmodule FerricStore.REST.Upload do
   def finish(%{ticket: nil}), do: :ok
 
   def finish(upload) do
-    # An idle connection would otherwise keep the body until its next collection.
-    :erlang.garbage_collect()
     Client.charge_bodies(-upload.charged)
     BodyBudget.release(upload.budget, upload.ticket)
     stop_timer(upload)

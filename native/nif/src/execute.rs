@@ -27,6 +27,10 @@ const MAX_KEPT_REPLY_BYTES: usize = 4 << 10;
 const INLINE_ARGS: usize = 8;
 /// How many commands may join another's round, so that the call fits into a time slice.
 const MAX_JOINING_COMMANDS: usize = 1000;
+/// See [`waits_for_room`]: the longest command that waits, how often it looks, and for how long.
+const MAX_WAITING_BYTES: usize = 8 << 10;
+const ROOM_POLL_MS: u64 = 20;
+const MAX_ROOM_WAIT: Duration = Duration::from_secs(30);
 /// A scheduler's time slice in microseconds.
 const SLICE_US: u128 = 1000;
 /// A command gets a stack of its own if its scheduler has less than this left. That is so on the
@@ -373,12 +377,27 @@ fn run_arguments<'a>(
     // HTTP logs in for each request, which would count as a read of its own.
     let is_login = matches!(args, [b"AUTH", ..]);
     run_call(env, client, long, |server, session, out| {
+        if long && waits_for_room(&client.store, server, session, args) {
+            return Progress {
+                next: Next::Control(Control::Sleep(ROOM_POLL_MS)),
+                ..Progress::closed()
+            };
+        }
         let mut progress = server.call(session, args, out, long);
         if is_login {
             progress.kind = RequestKind::Wait;
         }
         progress
     })
+}
+
+/// In a burst, all HTTP requests are admitted and queue for a dirty scheduler before any has its
+/// reply. A long request does not wait, because it frees its memory by running.
+fn waits_for_room(store: &Store, server: &Server, session: &Session, args: &[&[u8]]) -> bool {
+    session.origin.is_http()
+        && store.overheads.are_crowded(server.engine().account())
+        && args.iter().map(|arg| arg.len()).sum::<usize>() <= MAX_WAITING_BYTES
+        && session.stopped().is_some_and(|at| time::since(at) < MAX_ROOM_WAIT)
 }
 
 fn run_call<'a>(

@@ -171,6 +171,28 @@ defmodule FerricStore.REST.ConnectionTest do
     wait_until(fn -> :sys.get_state(budget).free == Upload.max_bytes() end)
   end
 
+  test "an idle connection does not keep its last body", %{port: port} do
+    socket = connect(port)
+    head = "PUT /set/k HTTP/1.1\r\nhost: localhost\r\ncontent-length: 700001\r\n\r\n"
+    :ok = :gen_tcp.send(socket, [head, :binary.copy("x", 700_001)])
+    assert {_, ~S({"result":"OK"}), _} = read(socket)
+    {:ok, client} = :inet.sockname(socket)
+
+    served =
+      Enum.find(Port.list(), fn other ->
+        Port.info(other, :name) == {:name, ~c"tcp_inet"} and
+          :inet.peername(other) == {:ok, client} and
+          match?({:ok, {_, ^port}}, :inet.sockname(other))
+      end)
+
+    {:connected, connection} = Port.info(served, :connected)
+
+    wait_until(fn ->
+      {:binary, binaries} = Process.info(connection, :binary)
+      Enum.all?(binaries, fn {_id, bytes, _references} -> bytes < 700_001 end)
+    end)
+  end
+
   test "a body of unknown length is counted once it is large", %{port: port, budget: budget} do
     socket = connect(port)
     chunk = ["20000\r\n", :binary.copy("x", 0x20000), "\r\n"]

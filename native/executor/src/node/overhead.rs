@@ -47,17 +47,27 @@ impl Overheads {
         let (sums, account) = (Arc::clone(&self.0), Arc::clone(account));
         Some(Overhead { sums, account, bytes, payloads: 0.into() })
     }
+
+    /// Whether the bodies and replies of requests fill the memory: see [`Overhead::hold`].
+    pub fn are_crowded(&self, account: &Account) -> bool {
+        let payloads = self.0.payloads.load(Relaxed);
+        payloads > SMALL_WORK_BYTES && !account.keeps_reserve(payloads)
+    }
 }
 
 impl Overhead {
     /// Counts a body or reply of a request that holds `own` bytes already. Returns whether there is
     /// room for one more copy of those of all requests, which decoding or encoding makes. A request
-    /// that is almost alone always has room, because waiting would free none.
+    /// that is almost alone has room until the very end. That is reached if clients do not read,
+    /// because their sockets keep responses that no longer count here.
     pub fn hold(&self, bytes: u64, own: u64) -> bool {
         self.payloads.fetch_add(bytes, Relaxed);
         let before = self.sums.payloads.fetch_add(bytes, Relaxed);
         self.account.note_uncharged(bytes);
-        before.saturating_sub(own) <= SMALL_WORK_BYTES || self.account.keeps_reserve(before + bytes)
+        match before.saturating_sub(own) <= SMALL_WORK_BYTES {
+            true => !self.account.is_exhausted(),
+            false => self.account.keeps_reserve(before + bytes),
+        }
     }
 
     /// Ends [`Overhead::hold`] for these bytes.

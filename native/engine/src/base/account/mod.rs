@@ -229,6 +229,11 @@ impl Account {
         self.pressure(more) < Pressure::Critical
     }
 
+    /// Whether half of that reserve has been used.
+    pub fn is_exhausted(&self) -> bool {
+        self.pressure(0) == Pressure::Exhausted
+    }
+
     /// How often a command has started again after waiting for memory.
     pub fn waits(&self) -> u64 {
         self.waits.load(Relaxed)
