@@ -328,7 +328,9 @@ def test_an_http_pipeline_ends_at_a_read_that_is_refused(node, group, start, opt
     wait_until("the memory is full", lambda: not connect_over_http(http_port, b"/get/key"))
     assert send_pipeline() == ["error", "error"] and client("GET", "runs") is None
     for writer in writers:
-        writer.socket.close()
+        writer.socket.shutdown(socket.SHUT_RDWR)
+    wait_until("there is room again", lambda: send_pipeline()[0] == "result")
+    group.limit.write_text(str(options.limit << 20))
     wait_until("pipelines run again", lambda: send_pipeline() == ["result", "result"])
 
 
@@ -339,12 +341,12 @@ def test_http_clients_that_do_not_read_exhaust_no_memory(node, start, options):
     start()
     client = node.client()
     fill_cache(client, options)
-    assert client("SET", "key", "v" * 1_000_000) == "OK"
+    assert client("SET", "key", "line\n" * 200_000) == "OK"
     attempts = (connect_over_http(http_port, b"/get/key") for _ in range(2 * options.limit))
     readers = list(takewhile(bool, attempts))
+    print(f"{len(readers)} clients")
     assert 10 < len(readers) < 2 * options.limit
-    for reader in readers:
-        reader.socket.close()
+    readers.clear()
     wait_until("long replies are sent again", lambda: connect_over_http(http_port, b"/get/key"))
 
 

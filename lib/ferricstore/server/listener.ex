@@ -40,7 +40,7 @@ defmodule FerricStore.Server.Listener do
     places
     |> Enum.with_index()
     |> Enum.reduce_while({:ok, []}, fn {place, index}, {:ok, specs} ->
-      socket = ListeningSocket.options(place, @socket_buffers)
+      socket = place |> ListeningSocket.options(@socket_buffers) |> Enum.map(&for_ranch/1)
 
       options = %{
         options
@@ -57,6 +57,10 @@ defmodule FerricStore.Server.Listener do
       end
     end)
   end
+
+  # Of several pairs with the same key, Ranch keeps only the last.
+  defp for_ranch({:raw, {protocol, option, value}}), do: {:raw, protocol, option, value}
+  defp for_ranch(option), do: option
 
   @doc """
   Ends a connection's process at once, even while it is blocked in sending.

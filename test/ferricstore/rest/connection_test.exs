@@ -2,6 +2,7 @@ defmodule FerricStore.REST.ConnectionTest do
   use ExUnit.Case, async: true
   import FerricStore.Test.{HTTP, Stores}
   import FerricStore.Test.Client, only: [read_until: 2]
+  alias FerricStore.Platform
   alias FerricStore.REST.{BodyBudget, Connection, Upload}
   alias FerricStore.Test.HTTP2
 
@@ -176,21 +177,24 @@ defmodule FerricStore.REST.ConnectionTest do
     head = "PUT /set/k HTTP/1.1\r\nhost: localhost\r\ncontent-length: 700001\r\n\r\n"
     :ok = :gen_tcp.send(socket, [head, :binary.copy("x", 700_001)])
     assert {_, ~S({"result":"OK"}), _} = read(socket)
-    {:ok, client} = :inet.sockname(socket)
-
-    served =
-      Enum.find(Port.list(), fn other ->
-        Port.info(other, :name) == {:name, ~c"tcp_inet"} and
-          :inet.peername(other) == {:ok, client} and
-          match?({:ok, {_, ^port}}, :inet.sockname(other))
-      end)
-
-    {:connected, connection} = Port.info(served, :connected)
+    {:connected, connection} = Port.info(served(socket), :connected)
 
     wait_until(fn ->
       {:binary, binaries} = Process.info(connection, :binary)
       Enum.all?(binaries, fn {_id, bytes, _references} -> bytes < 700_001 end)
     end)
+  end
+
+  test "a connection has the limit on unsent bytes and the keepalive times", %{port: port} do
+    socket = connect(port)
+    :ok = :gen_tcp.send(socket, "GET /ping HTTP/1.1\r\nhost: localhost\r\n\r\n")
+    assert {_, ~S({"result":"PONG"}), _} = read(socket)
+
+    for {:raw, {protocol, option, value}} <-
+          Platform.unsent_limit_options(131_072) ++ Platform.keepalive_options(300, 100, 3) do
+      assert :inet.getopts(served(socket), [{:raw, protocol, option, 4}]) ==
+               {:ok, [{:raw, protocol, option, value}]}
+    end
   end
 
   test "a body of unknown length is counted once it is large", %{port: port, budget: budget} do
@@ -216,5 +220,15 @@ defmodule FerricStore.REST.ConnectionTest do
     assert {{:refused, {408, _, _}}, _} = Upload.event(reading, :read_timeout)
     Upload.finish(reading)
     assert_received {{_connection, 3}, {Upload, :granted}}
+  end
+
+  # The server's end of a connection.
+  defp served(socket) do
+    ends = {:inet.peername(socket), :inet.sockname(socket)}
+
+    Enum.find(Port.list(), fn other ->
+      Port.info(other, :name) == {:name, ~c"tcp_inet"} and
+        {:inet.sockname(other), :inet.peername(other)} == ends
+    end)
   end
 end
