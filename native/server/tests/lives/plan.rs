@@ -41,7 +41,7 @@ pub enum Change {
     ExpireNewest,
     /// Adds long items to a collection, until it exceeds an eighth of a tight memory budget.
     Grow,
-    /// Builds that collection anew in a transaction, which logs pages while its keys are reserved.
+    /// Rebuilds that collection in a transaction, which logs pages while its keys are reserved.
     RebuildGrown,
     DeleteGrown,
 }
