@@ -121,6 +121,13 @@ struct Newest {
     chain: Option<Member>,
 }
 
+impl Newest {
+    /// As in a rebuild, a value outranks the tombstone that compaction has made of it.
+    fn rank(&self) -> (u64, bool) {
+        (self.sequence, self.live)
+    }
+}
+
 struct Inspector {
     report: CheckReport,
     seed: u64,
@@ -397,7 +404,7 @@ impl Inspector {
         let this = Newest { space, sequence, live, end: header.end(), chain };
         match keys.entry(seen.hash) {
             Entry::Vacant(vacant) => drop(vacant.insert(this)),
-            Entry::Occupied(mut known) if known.get().sequence <= sequence => {
+            Entry::Occupied(mut known) if known.get().rank() <= this.rank() => {
                 known.insert(this);
             }
             Entry::Occupied(_) => {}

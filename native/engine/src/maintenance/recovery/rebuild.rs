@@ -255,8 +255,9 @@ impl Pass {
     }
 
     fn add(&mut self, id: Identity, entry: Entry) {
-        // Two records with the same key and sequence number are copies made by compaction.
-        let rank = |entry: &Entry| (entry.sequence, disk_record(entry.slot.address()));
+        // Compaction gives a value's sequence number to its copy, or to the tombstone that replaces
+        // it. While the value still exists, a crash may have undone the reason for that tombstone.
+        let rank = |entry: &Entry| (entry.sequence, entry.put, disk_record(entry.slot.address()));
         let newest = self.newest.entry(id).or_insert(entry);
         if rank(&entry) > rank(newest) {
             *newest = entry;

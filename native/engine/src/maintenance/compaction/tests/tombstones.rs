@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::keyspace::object::{Codec, Malformed, Object};
+use crate::log::settings::Durability;
 use crate::store::access::Op;
 
 pub(super) fn check_deleted_key_stays_deleted(mut store: Store) {
@@ -47,6 +48,29 @@ pub(super) fn check_expiry_uncovers_nothing(new: fn() -> Store) {
 #[test]
 fn deleted_key_does_not_return_after_compaction() {
     check_deleted_key_stays_deleted(Store::new());
+}
+
+#[test]
+fn a_deletion_that_a_crash_has_undone_does_not_hide_an_expiring_value() {
+    let interval = Duration::from_secs(86_400);
+    let mut store = Store::with(|options| options.durability = Durability::Async { interval });
+    store.put(b"k", b"older");
+    store.seal();
+    store.put_expiring(0, b"k", b"durable", NOW + 60_000);
+    store.seal();
+    store.delete(0, b"k");
+    store.compactor.leave_out([0]);
+    assert!(store.round(Effort::Everything).expect("a round"));
+    let disk = store.io.crash_images(0, 1).remove(0);
+
+    let merged = store.core.log.segments.states().pop().expect("a segment").number;
+    let mut kinds = Vec::new();
+    store.each_record(merged, |header, key, _| kinds.extend((key == b"k").then_some(header.kind)));
+    assert_eq!(kinds, [Kind::Delete]);
+    let mut reopened = Store::with(|options| options.io = Arc::new(disk));
+    reopened.core.warm(1);
+    reopened.model.insert((0, b"k".to_vec()), (b"durable".to_vec(), NOW + 60_000));
+    assert_eq!(reopened.shown(), reopened.model);
 }
 
 /// A segment may not have been summarised yet, or its hint could not be written.
