@@ -82,11 +82,6 @@ impl Budget {
         self.configured().min(self.affordable.load(Ordering::Relaxed))
     }
 
-    /// Whether the rest of the container leaves no more than the configured budget.
-    pub(crate) fn has_given_way(&self) -> bool {
-        self.affordable.load(Ordering::Relaxed) <= self.configured()
-    }
-
     pub(super) fn set_affordable(&self, bytes: u64) {
         self.affordable.store(bytes, Ordering::Relaxed);
     }

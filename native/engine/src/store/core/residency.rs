@@ -47,12 +47,14 @@ impl Residency {
         &self.memory
     }
 
-    /// Adapts the budget to the rest of the process, given the store's `resident` bytes.
-    pub(crate) fn give_way(&self, resident: u64) {
-        if let Some(affordable) = &self.affordable {
-            let left = self.account.budget_beside_promises(self.memory.configured(), resident);
-            self.memory.set_affordable(affordable(resident).min(left.unwrap_or(u64::MAX)));
-        }
+    /// Adapts the budget to the rest of the process, given the store's `resident` bytes. Returns
+    /// whether others than the store's own clients leave no more than the configured budget.
+    pub(crate) fn give_way(&self, resident: u64) -> bool {
+        let Some(affordable) = &self.affordable else { return false };
+        let (configured, beside_others) = (self.memory.configured(), affordable(resident));
+        let left = self.account.budget_beside_promises(configured, resident);
+        self.memory.set_affordable(beside_others.min(left.unwrap_or(u64::MAX)));
+        beside_others <= configured
     }
 
     pub(crate) fn account(&self) -> &Arc<Account> {

@@ -114,9 +114,9 @@ impl Core {
         let segments = self.log.segments.usage(self.log.written());
         let cached = self.residency.chunks().allocated() + self.collections.objects().heap.used();
         let resident = index + idle + segments.buffer_bytes + segments.mapped_bytes + cached;
-        self.residency.give_way(resident + account.bytes(Purpose::Search));
+        let has_given_way = self.residency.give_way(resident + account.bytes(Purpose::Search));
         account.note_round(self.residency.memory().max(), index + open + OVERHEAD_BYTES, resident);
-        account.note_room(self.residency.memory().has_given_way(), resident - index);
+        account.note_room(has_given_way, resident - index);
         if account.is_starved() {
             self.health.log_once().log(Level::Error, STARVED);
         }

@@ -370,6 +370,21 @@ fn the_caches_leave_room_for_the_growth_of_http_connections() {
 }
 
 #[test]
+fn http_connections_that_lower_the_budget_do_not_stop_writes() {
+    let mut store = open_with(SimIo::new(), |options| {
+        options.max_memory = 64 << 20;
+        options.available_memory = Some(80 << 20);
+        options.affordable_memory = Some(Arc::new(|_| u64::MAX));
+        options.free_memory = Some(Arc::new(|| 12 << 20));
+    });
+    let account = store.server.engine().account();
+    account.promise(90 << 20);
+    store.server.engine().sweep_now();
+    assert_eq!(account.budget(), 16 << 20);
+    assert_eq!(store.say("SET key value"), "OK");
+}
+
+#[test]
 fn the_subscribers_of_one_channel_take_turns_in_checking_the_free_memory() {
     static FREE: AtomicU64 = AtomicU64::new(12 << 20);
     let store = open_with(SimIo::new(), |options| {
