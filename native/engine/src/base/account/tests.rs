@@ -357,6 +357,24 @@ fn small_work_waits_a_second_for_others_and_only_a_command_is_then_refused() {
 }
 
 #[test]
+fn small_work_that_loses_the_memory_in_each_attempt_is_refused_within_seconds() {
+    sim::run(1, || {
+        let (account, free) = measured(8);
+        let _unread = charge(&account, Purpose::Clients, 60);
+        let (mut work, began) = (Work::begin(&account, 0), time::now());
+        while ask(Purpose::Replies, 1) == Some(Shortage::Temporary) {
+            free.store(16 * MIB, Relaxed);
+            finish_wait(&mut work);
+            // While it waits for the caches, another command takes the memory again.
+            thread::sleep(Duration::from_millis(300));
+            free.store(8 * MIB, Relaxed);
+        }
+        assert_eq!(work.shortage(), Some(Shortage::Crowded));
+        assert_eq!(time::since(began).as_secs(), 1);
+    });
+}
+
+#[test]
 fn the_time_in_the_queue_for_a_thread_counts_as_a_wait_for_memory() {
     for (queued_s, waits_s) in [(0, 10.0), (7, 3.0), (60, 0.0)] {
         sim::run(1, move || {

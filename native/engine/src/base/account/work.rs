@@ -82,6 +82,8 @@ struct State {
     lasting: u64,
     /// See [`Work::note_queue_time`].
     queue_time: Duration,
+    /// When its last wait ended, if it was small then.
+    small_restart: Option<Instant>,
     waits: Waits,
 }
 
@@ -120,6 +122,7 @@ impl Work {
             wanted: 0,
             lasting: account.lasting(),
             queue_time: Duration::ZERO,
+            small_restart: None,
             waits: Waits::default(),
         }));
         debug_assert!(outer.is_none(), "a thread runs one long command at a time");
@@ -384,8 +387,10 @@ impl State {
         }
         let queue_time = std::mem::take(&mut self.queue_time);
         self.waits.waited += queue_time;
+        // Commands that keep stopping each other find room whenever they look, and hardly sleep.
+        let lost_time = self.small_restart.take().map_or(Duration::ZERO, time::since);
         if self.wanted <= SMALL_WORK_BYTES {
-            self.waits.waited_small += queue_time;
+            self.waits.waited_small += queue_time + lost_time;
         }
         self.release();
         queue_time
@@ -417,6 +422,7 @@ impl State {
                 return false;
             }
             self.set(Purpose::Reserved, self.waits.reserved.min(share));
+            self.small_restart = Some(time::now());
         } else if self.wanted <= share {
             let ample = (self.wanted * GROWTH_FACTOR).min(share).min(self.account.limit());
             self.waits.reserved = ample.max(self.wanted);
