@@ -1,7 +1,7 @@
 //! Runs a long command within the memory account.
 
 use ferric_commands::table::{CommandEntry, Trait};
-use ferric_engine::account::{self, Purpose, Shortage, Work};
+use ferric_engine::account::{self, Purpose, RESERVE_BYTES, Shortage, Work};
 use ferric_runtime::time;
 
 use super::batch::Batch;
@@ -67,8 +67,10 @@ impl Batch<'_> {
             let len = self.reply.len().saturating_sub(mark);
             let is_sent_here = self.session.peer().transport != Transport::Embedded
                 && !self.session.forward.is_remote;
+            // Other workers may use up the reserve before this reply is sent. It would then count as
+            // growth, for which its client is disconnected.
             let counts = len as u64 > account::SMALL_WORK_BYTES
-                || len > CHARGE_STEP_BYTES && engine.account().is_crowded(0);
+                || len > CHARGE_STEP_BYTES && !engine.account().keeps_reserve(RESERVE_BYTES);
             if is_sent_here && counts {
                 let copies = if self.session.origin.is_http() { HTTP_REPLY_COPIES } else { 1 };
                 note_reply(self.session.client(), copies * len);
