@@ -401,12 +401,14 @@ impl Life<'_> {
                 self.allow(reply);
             }
         }
-        if self.rng.bool() {
-            self.write(Change::RebuildGrown);
-        }
         self.sync();
         self.note_sequence();
         clock::pass(1001);
+        if self.rng.bool() {
+            self.write(Change::RebuildGrown);
+            self.sync();
+            self.note_sequence();
+        }
         // Every later check would read it.
         if !one_in(self.rng, 4) {
             self.write(Change::DeleteGrown);

@@ -70,6 +70,8 @@ pub enum Write {
     Copy(Key, Key),
     /// Replaces a set or sorted set by a union of only itself.
     Rebuild(Key),
+    /// Changes nothing, but makes its transaction reserve the shards instead of some keys.
+    UseAllShards,
     Expire(Key, Option<u64>),
     ExpireField(Key, usize, u64),
     Flush(u8),
@@ -161,6 +163,7 @@ impl State {
                 };
                 (key.db, words(&line))
             }
+            Write::UseAllShards => (0, words("DBSIZE")),
             Write::Expire(key, expiry_ms) => {
                 self.value_mut(key).expiry_ms = expiry_ms;
                 let line = match expiry_ms {

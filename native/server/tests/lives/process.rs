@@ -132,11 +132,14 @@ impl Process {
         let mut engine = engine_options(machine, settings);
         engine.replication = node.clone().map(|node| node as _);
         let archiving = settings.is_archived.then(|| Archiving::prepare(machine, &mut engine));
-        let options = ServerOptions {
-            databases: DATABASES.into(),
-            parameters: vec![("page-size".into(), settings.page_bytes.to_string())],
-            ..ServerOptions::default()
-        };
+        let mut parameters = vec![("page-size".into(), settings.page_bytes.to_string())];
+        if machine.plan.has_tier {
+            // Only a result with more members than these limits is built in pages.
+            let limits = ["set-max-intset-entries", "zset-max-listpack-entries"];
+            parameters.extend(limits.map(|name| (name.into(), "2".into())));
+        }
+        let options =
+            ServerOptions { databases: DATABASES.into(), parameters, ..ServerOptions::default() };
         let server = ferric_server::open(engine, options)?;
         archiving.iter().for_each(|it| it.archiver.attach(server.engine()));
         let peer = Peer {

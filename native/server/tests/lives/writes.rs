@@ -89,7 +89,7 @@ impl Writes<'_> {
             Change::Grow => self.grow()?,
             Change::RebuildGrown => {
                 let key = self.growing().filter(|key| key.kind != Kind::Hash)?;
-                return Some(vec![Write::Rebuild(key), self.set_small()]);
+                return Some(vec![Write::UseAllShards, Write::Rebuild(key), self.set_small()]);
             }
             Change::DeleteGrown => Write::Delete(vec![self.growing()?]),
         }])
