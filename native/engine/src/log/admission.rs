@@ -291,7 +291,7 @@ impl Admission {
     ///
     /// # Errors
     /// `Busy` if the caller is to try again after the next grant.
-    pub(crate) fn await_uploads(&self, mark: u64, position: u64) -> Result<(), WriteError> {
+    pub(super) fn await_uploads(&self, mark: u64, position: u64) -> Result<(), WriteError> {
         let mut state = self.state.lock();
         let is_used_up = (self.limit(Tier::Write)..self.spill_limit()).contains(&position);
         if !(state.lacks_headroom || is_used_up) || state.upload_queue.take_turn(Tier::Write, mark)

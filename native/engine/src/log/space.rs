@@ -64,6 +64,15 @@ impl Log {
         self.admission.admit(tier, len, span, || self.client_writes())
     }
 
+    /// See [`Admission::await_uploads`](super::admission::Admission::await_uploads). A failed log
+    /// gets no further grant, so the caller goes on to the write that reports the failure.
+    pub(crate) fn await_uploads(&self, mark: u64) -> Result<(), WriteError> {
+        match self.failure() {
+            Some(_) => Ok(()),
+            None => self.admission.await_uploads(mark, self.position()),
+        }
+    }
+
     /// Admits the next `len` bytes of the tier although the cloud tier has no headroom for them.
     pub(crate) fn exceed_headroom(&self, tier: Tier, len: u64) {
         let tail = self.lock_tail();

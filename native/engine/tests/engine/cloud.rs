@@ -583,6 +583,23 @@ fn a_full_disk_during_an_outage_refuses_writes_until_the_bucket_is_back() {
 }
 
 #[test]
+fn a_command_stops_waiting_for_uploads_when_the_log_fails() {
+    let _simulation = simulated();
+    let node = Node::new(6);
+    let engine = node.open(256 << 10);
+    let await_uploads = || engine.enter(NOW).await_uploads(1, &mut false);
+    let must_wait = |number: u64| {
+        change(&engine, &name(number), Some(&value(number, 0))).expect("written");
+        assert!(wait(&engine, engine.written()));
+        await_uploads() == Err(WriteError::Busy)
+    };
+    assert!((0..1000).any(must_wait));
+    engine.abandon("the disk has failed");
+    assert_eq!(await_uploads(), Ok(()));
+    assert_eq!(change(&engine, b"key", Some(b"value")), Err(WriteError::Failed));
+}
+
+#[test]
 fn a_flush_empties_the_bucket_without_a_download() {
     let _simulation = simulated();
     let (node, _) = Node::with_remote(7, 100);

@@ -40,7 +40,7 @@ impl Locked<'_, '_> {
             return Err(WriteError::Full);
         }
         if is_due {
-            core.log.admission.await_uploads(chain.records.bytes(), core.log.position())?;
+            core.log.await_uploads(chain.records.bytes())?;
             self.access.pacing = Pacing::Done;
         }
         chain.is_renewed = self.access.pacing == Pacing::Done;

@@ -32,7 +32,7 @@ impl Access<'_> {
                 return Ok(());
             }
             // No write has such a length.
-            log.admission.await_uploads(!id, log.position())?;
+            log.await_uploads(!id)?;
             *has_waited = true;
         }
         self.pacing = Pacing::Done;

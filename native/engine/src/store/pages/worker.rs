@@ -70,6 +70,10 @@ pub(super) fn retrying<R>(
         access.set_blocking(true);
         match step(&mut access) {
             Err(WriteError::Cold) => access.wait_keeping(&mut fetched),
+            // Nothing would make it wait, nor let it succeed.
+            Err(WriteError::Busy) if core.log.failure().is_some() => {
+                return Err(WriteError::Failed);
+            }
             Err(WriteError::Busy) => {
                 drop(access);
                 let (sender, receiver) = channel();
