@@ -77,6 +77,21 @@ defmodule FerricStore.ClusterMovesTest do
     assert :ok = command(old, ~w(RENAME key:1 key:0))
   end
 
+  test "add-group waits for a node that the leader cannot reach yet", nodes do
+    %{old: old, first: first, directory: directory} = nodes
+    third = "c@127.0.0.1:#{free_port()}"
+    report = Path.join(directory, "progress")
+    File.touch!(report)
+    code = "FerricStore.Cluster.add_group([third], progress: &File.write!(report, &1, [:append]))"
+    adding = Task.async(fn -> run(old, code, third: third, report: report) end)
+
+    wait_until(fn -> File.read!(report) != "" or not Process.alive?(adding.pid) end)
+    assert File.read!(report) =~ "the leader cannot reach c@127.0.0.1"
+    start_node(directory, "c@127.0.0.1", [first, third])
+    assert Task.await(adding, :infinity) == :ok
+    assert slots(old) == %{0 => "0-16383", 1 => ""}
+  end
+
   @tag slow: false
   test "a transaction follows its slot to another group, and stays within it", nodes do
     add_group(nodes)

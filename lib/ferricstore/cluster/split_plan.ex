@@ -114,7 +114,7 @@ defmodule FerricStore.Cluster.SplitPlan do
         {:error, "#{name} is already a member of group #{id}"}
 
       {:error, reason} ->
-        {:error, "the leader cannot reach #{name} at #{address}: #{reason}"}
+        {:not_yet, "the leader cannot reach #{name} at #{address}: #{reason}"}
 
       {:ok, %{cluster: nil} = node} ->
         with :ok <- check_version(node, leader),
